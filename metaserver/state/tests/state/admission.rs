@@ -9,8 +9,6 @@ use levee_meta_state::{Change, *};
 use levee_proto::NodeId;
 use levee_proto::api::{self, *};
 
-const GIB: u64 = 1 << 30;
-
 type Step = fn(&mut State) -> Result<(), Problem>;
 
 fn run(state: &mut State, command: impl Change) -> Result<(), Problem> {

@@ -44,8 +44,7 @@ fn calls(state: &State, name: &str, node: NodeId, epoch: Epoch, attachment: u64)
 /// A clone `c` of a snapshot, attached to `n1`, open, being flattened.
 fn clone_of_golden(state: &mut State) -> OpenedVolume {
     clone(state, "golden@s", Family::single("c")).unwrap();
-    attach(state, "c", Some("n1")).unwrap();
-    let opened = open(state, "c", 101).unwrap();
+    let opened = open_on(state, "c", 1);
     state.apply(&Flatten { name: "c".into() }).unwrap();
     opened
 }
@@ -80,13 +79,10 @@ fn the_gateway_of_a_volume_that_is_gone_is_refused_for_one_of_the_same_name() {
 #[test]
 fn another_attachment_of_the_same_volume_is_another_gateway() {
     let mut state = cluster(&[100, 100, 100]);
-    create(&mut state, "v", 1 << 30, 3).unwrap();
-    attach(&mut state, "v", Some("n1")).unwrap();
-    open(&mut state, "v", 101).unwrap();
+    create_open(&mut state, "v", 1 << 30, 3);
     let first = caller(&state, "v");
     state.apply(&Detach { name: "v".into() }).unwrap();
-    attach(&mut state, "v", Some("n1")).unwrap();
-    let second = open(&mut state, "v", 101).unwrap();
+    let second = open_on(&mut state, "v", 1);
     for command in calls(&state, "v", NodeId(1), second.epoch, first.attachment) {
         assert_eq!(kind(call(&mut state, first, command)), ProblemKind::Fenced);
     }

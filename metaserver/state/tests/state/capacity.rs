@@ -5,8 +5,6 @@ use levee_meta_state::{Decider, DeleteSnapshot, DeleteVolume, Detach, Rollback, 
 use levee_proto::api::*;
 use levee_proto::*;
 
-const GIB: u64 = 1 << 30;
-
 /// Three nodes with a disk of 16 GiB each, on which so much may be promised.
 fn limited(percent: u32) -> State {
     let mut state = cluster(&[256, 256, 256]);
@@ -69,9 +67,7 @@ fn volumes_count_with_their_sizes_in_all_copies() {
 #[test]
 fn clones_count_in_full_and_all_or_none_are_made() {
     let mut state = limited(100);
-    create(&mut state, "golden", 2 * GIB, 2).unwrap();
-    attach(&mut state, "golden", Some("n1")).unwrap();
-    let opened = open(&mut state, "golden", 101).unwrap();
+    let opened = create_open(&mut state, "golden", 2 * GIB, 2);
     snapshot(&mut state, &["golden@s"]).unwrap();
     sealed(&mut state, "golden", opened.epoch, 1).unwrap();
     state.apply(&Detach { name: "golden".into() }).unwrap();
@@ -99,9 +95,7 @@ fn clones_count_in_full_and_all_or_none_are_made() {
 #[test]
 fn a_rollback_brings_the_size_of_the_snapshot_back() {
     let mut state = cluster(&[256, 256, 256]);
-    create(&mut state, "v", GIB, 1).unwrap();
-    attach(&mut state, "v", Some("n1")).unwrap();
-    let opened = open(&mut state, "v", 101).unwrap();
+    let opened = create_open(&mut state, "v", GIB, 1);
     snapshot(&mut state, &["v@s"]).unwrap();
     sealed(&mut state, "v", opened.epoch, 1).unwrap();
     resize(&mut state, "v", 3 * GIB, false).unwrap();

@@ -9,7 +9,6 @@ const DAY: u64 = 24 * HOUR;
 const NOW: u64 = 20_000 * DAY;
 const FUTURE: u64 = NOW + 1000 * DAY;
 const PAST: u64 = NOW - 1000 * DAY;
-const GIB: u64 = 1 << 30;
 
 /// A secured cluster with the volumes `v`, `old` and `p:v`, at the true time.
 fn scene() -> State {

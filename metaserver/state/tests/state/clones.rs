@@ -1,18 +1,9 @@
 //! Clones, and what outlives its deletion for them.
 
 use crate::common::*;
-use levee_meta_state::{AttachRepair, Command, DeleteSnapshot, DeleteVolume, Detach, Flatten, OnVolume, State, limits};
+use levee_meta_state::{AttachRepair, Command, DeleteSnapshot, DeleteVolume, Flatten, OnVolume, State, limits};
 use levee_proto::api::*;
 use levee_proto::*;
-
-const GIB: u64 = 1 << 30;
-
-/// A volume with a chunk and a snapshot that is done.
-fn detached_golden() -> State {
-    let mut state = golden();
-    state.apply(&Detach { name: "golden".into() }).unwrap();
-    state
-}
 
 fn family(name: &str, count: u32) -> Family {
     Family { name: name.into(), count: Some(count), first: 1 }
@@ -24,18 +15,12 @@ fn delete(state: &mut State, name: &str) -> Result<(), Problem> {
     answer
 }
 
-/// The volume is attached and opened; the process is that of the node.
-fn serve(state: &mut State, name: &str) -> OpenedVolume {
-    attach(state, name, Some("n2")).unwrap();
-    open(state, name, 102).unwrap()
-}
-
 #[test]
 fn a_clone_continues_from_its_parent() {
     let mut state = detached_golden();
     let cloned = clone(&mut state, "golden@s", Family::single("c")).unwrap();
     assert_eq!((cloned.count, cloned.first.as_str(), cloned.size), (1, "c", GIB));
-    let opened = serve(&mut state, "c");
+    let opened = open_on(&mut state, "c", 2);
     assert_eq!((opened.copies, opened.size, opened.chunks.len(), opened.version), (2, GIB, 0, Version::FIRST));
     let parent = opened.parent.expect("a parent");
     assert_eq!((parent.volume, &parent.view, parent.size), (VolumeId(1), &View::of(Version(1)), GIB));
@@ -162,7 +147,7 @@ fn a_flattened_clone_needs_its_parent_no_more() {
     assert!(state.volume_named("c-1").unwrap().flattening);
     assert_eq!(state.chores().collect::<Vec<_>>(), [VolumeId(2)]);
     assert_eq!(snapshot(&mut state, &["c-1@y"]).unwrap_err().kind, ProblemKind::Conflict);
-    let opened = serve(&mut state, "c-1");
+    let opened = open_on(&mut state, "c-1", 2);
     assert!(opened.versions.flatten);
     let done = |epoch| Command::Flattened(OnVolume { name: "c-1".into(), request: Flattened { epoch } });
     assert_eq!(kind(state.apply(&done(Epoch(7)))), ProblemKind::Fenced);
@@ -179,7 +164,7 @@ fn a_flattened_clone_needs_its_parent_no_more() {
 fn a_clone_keeps_chunks_without_data() {
     let mut state = detached_golden();
     clone(&mut state, "golden@s", Family::single("c")).unwrap();
-    let opened = serve(&mut state, "c");
+    let opened = open_on(&mut state, "c", 2);
     let chunk = allocate(&mut state, "c", opened.epoch, &[0]).unwrap().remove(0);
     let all: Vec<ReplicaId> = chunk.replicas.iter().map(|r| r.replica).collect();
     let asked = change(&mut state, "c", opened.epoch, &[(&chunk, &all, 0)]).unwrap();
@@ -194,7 +179,7 @@ fn a_flattened_clone_can_be_the_last_that_kept_its_parent() {
     state.apply(&DeleteSnapshot(at("golden@s"))).unwrap();
     delete(&mut state, "golden").unwrap();
     state.apply(&Flatten { name: "c".into() }).unwrap();
-    let opened = serve(&mut state, "c");
+    let opened = open_on(&mut state, "c", 2);
     state.apply(&OnVolume { name: "c".into(), request: Flattened { epoch: opened.epoch } }).unwrap();
     assert_eq!(state.counts()[2], 1);
     state.check().unwrap();

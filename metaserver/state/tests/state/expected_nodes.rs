@@ -12,9 +12,7 @@ const LATE: NodeId = NodeId(2);
 /// A backup with node `n1` and the empty volume `v`, and the disks after a write that went to `holder` alone.
 fn scene(holder: NodeId) -> (State, World) {
     let mut backup = cluster(&[100]);
-    create(&mut backup, "v", 1 << 30, 1).unwrap();
-    attach(&mut backup, "v", Some("n1")).unwrap();
-    let opened = open(&mut backup, "v", 101).unwrap();
+    let opened = create_open(&mut backup, "v", 1 << 30, 1);
     let mut lost = backup.clone();
     register(&mut lost, &node_named("n2", 102, &[(1002, 100)])).unwrap();
     set_disk(&mut lost, 3 - holder.0, DiskState::Draining, Decider::Operator);

@@ -24,12 +24,15 @@ fn serving(count: usize, policy: &str) -> State {
     state
 }
 
-/// These nodes are silent, and no volume is ever ready.
-struct Silent(&'static [u32]);
+/// These nodes are silent. Either all volumes of the others are served, or none is ever ready.
+struct Silent<'a> {
+    nodes: &'a [u32],
+    is_served: bool,
+}
 
-impl Sight for Silent {
+impl Sight for Silent<'_> {
     fn silence(&self, node: NodeId) -> Option<Duration> {
-        (!self.0.contains(&node.0)).then_some(Duration::ZERO)
+        (!self.nodes.contains(&node.0)).then_some(Duration::ZERO)
     }
     fn is_reached(&self, _: NodeId) -> bool {
         false
@@ -41,7 +44,7 @@ impl Sight for Silent {
         true
     }
     fn is_served(&self, _: VolumeId) -> bool {
-        false
+        self.is_served
     }
     fn was_used(&self, _: VolumeId) -> bool {
         false
@@ -52,7 +55,7 @@ impl Sight for Silent {
 fn lead(state: &mut State, silent: &'static [u32], seconds: impl IntoIterator<Item = u64>) -> [usize; 3] {
     let mut failovers = Failovers::new(Duration::from_secs(3));
     for second in seconds {
-        for command in failovers.look(state, &Silent(silent), Duration::from_secs(second)) {
+        for command in failovers.look(state, &Silent { nodes: silent, is_served: false }, Duration::from_secs(second)) {
             state.apply(&command).unwrap();
         }
         state.check().unwrap();
@@ -119,30 +122,6 @@ fn only_an_unclaimed_volume_returns_and_only_the_first_claim_wins() {
     assert_eq!(attachment(&state, "v0").tenure(), tenure);
 }
 
-/// One node at most is down, and the others serve their volumes.
-struct Down(Option<NodeId>);
-
-impl Sight for Down {
-    fn silence(&self, node: NodeId) -> Option<Duration> {
-        (self.0 != Some(node)).then_some(Duration::ZERO)
-    }
-    fn is_reached(&self, _: NodeId) -> bool {
-        false
-    }
-    fn is_maintained(&self, _: NodeId) -> bool {
-        false
-    }
-    fn has_room(&self, _: NodeId) -> bool {
-        true
-    }
-    fn is_served(&self, _: VolumeId) -> bool {
-        true
-    }
-    fn was_used(&self, _: VolumeId) -> bool {
-        false
-    }
-}
-
 /// A leader that looks once a second.
 struct Leader {
     state: State,
@@ -160,7 +139,11 @@ impl Leader {
 
     fn decide(&mut self, down: Option<NodeId>) -> Vec<Reassign> {
         self.now += Duration::from_secs(1);
-        self.failovers.look(&self.state, &Down(down), self.now)
+        self.failovers.look(
+            &self.state,
+            &Silent { nodes: down.map(|node| node.0).as_slice(), is_served: true },
+            self.now,
+        )
     }
 
     fn commit(&mut self, down: Option<NodeId>) -> u32 {

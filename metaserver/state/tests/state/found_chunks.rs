@@ -1,8 +1,8 @@
 //! Chunks that were allocated after the state that a recovery starts from.
 
 use crate::common::*;
-use crate::recovery::{World, apply, recover, recovered, with_volume};
-use levee_meta_state::{AcceptLoss, Decider, Detach, InTrash, State, TrashVolume};
+use crate::recovery::{World, accept, apply, recover, recovered, with_volume};
+use levee_meta_state::{Decider, Detach, InTrash, State, TrashVolume};
 use levee_proto::api::*;
 use levee_proto::*;
 use proptest::prelude::*;
@@ -62,10 +62,6 @@ impl Scene {
 
 fn lost_chunks(state: &State) -> Vec<u64> {
     state.recovery_info().held.iter().map(|held| held.lost_chunks).collect()
-}
-
-fn accept(state: &mut State) {
-    apply(state, AcceptLoss { name: "v".into() }.into());
 }
 
 #[test]
@@ -238,11 +234,7 @@ fn a_recovery_can_be_interrupted_after_any_report() {
             apply(&mut state, told);
         }
         assert_eq!(scene.chunk(&state, 5).is_some(), reports == 8);
-        let mut saved = vec![];
-        state.freeze().save(&mut saved).unwrap();
-        let loaded = State::load(&saved[..]).unwrap();
-        assert_eq!(loaded, state);
-        let state = recovered(&loaded, &scene.world);
+        let state = recovered(&reload(&state), &scene.world);
         assert_eq!((scene.chunk(&state, 5), lost_chunks(&state)), (Some((new.chunk, new.replicas.clone())), vec![]));
     }
 }
@@ -303,8 +295,7 @@ fn a_volume_in_the_trash_with_new_chunks_does_not_expire() {
 fn a_volume_that_is_newer_than_the_backup_is_named() {
     let mut scene = Scene::new();
     let id = create(&mut scene.lost, "w", 1 << 30, 3).unwrap().id;
-    attach(&mut scene.lost, "w", Some("n2")).unwrap();
-    let epoch = open(&mut scene.lost, "w", 102).unwrap().epoch;
+    let epoch = open_on(&mut scene.lost, "w", 2).epoch;
     scene.world.hold(id, &allocate(&mut scene.lost, "w", epoch, &[0]).unwrap()[0], 1);
     let state = scene.recovered();
     let events = format!("{:?}", state.events_after(0, 1000));

@@ -5,6 +5,7 @@
 //! it; `golden/state.jsonl` is the snapshot at the end. A new command is added at the end. The files `pack-*`,
 //! `repair-*`, `replication-*` and `iscsi-*` are the same for subjects that need a cluster of their own.
 
+use crate::common::saved;
 use levee_meta_state::{Change, Command, State};
 
 fn path(name: &str) -> String {
@@ -34,10 +35,8 @@ fn replay(prefix: &str) {
         outcomes += &(outcome + "\n");
         state.check().unwrap_or_else(|why| panic!("{why}: after {line}"));
     }
-    let mut snapshot = Vec::new();
-    state.freeze().save(&mut snapshot).expect("memory takes it");
     compare(&format!("{prefix}outcomes.jsonl"), &outcomes);
-    compare(&format!("{prefix}state.jsonl"), &String::from_utf8(snapshot).expect("JSON"));
+    compare(&format!("{prefix}state.jsonl"), &String::from_utf8(saved(&state)).expect("JSON"));
 }
 
 #[test]

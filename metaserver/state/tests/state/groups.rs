@@ -6,15 +6,11 @@ use levee_meta_state::{AttachRepair, DeleteSnapshot, Detach};
 use levee_proto::api::*;
 use levee_proto::*;
 
-const GIB: u64 = 1 << 30;
-
 /// Two volumes with a chunk each, served, of which snapshots were asked for together.
 fn begun() -> State {
     let mut state = cluster(&[10, 10]);
     for name in ["v", "w"] {
-        create(&mut state, name, GIB, 1).unwrap();
-        attach(&mut state, name, Some("n1")).unwrap();
-        open(&mut state, name, 101).unwrap();
+        create_open(&mut state, name, GIB, 1);
         allocate(&mut state, name, Epoch(1), &[0]).unwrap();
     }
     snapshot(&mut state, &["v@a", "w@a"]).unwrap();
@@ -90,8 +86,7 @@ fn it_is_given_up_when_a_gateway_is_replaced() {
         }
         state.apply(&Detach { name: "v".into() }).unwrap();
         assert_eq!(hold(&state, "w").is_some(), !all_moved);
-        attach(&mut state, "v", Some("n2")).unwrap();
-        let opened = open(&mut state, "v", 102).unwrap();
+        let opened = open_on(&mut state, "v", 2);
         assert_eq!((opened.epoch, opened.versions.hold), (Epoch(2), None));
         assert_given_up(&state);
     }

@@ -163,9 +163,7 @@ proptest! {
             let _ = state.apply(&command);
         }
         look(&state, said);
-        let mut saved = Vec::new();
-        state.freeze().save(&mut saved).unwrap();
-        let loaded = State::load(&saved[..]);
+        let loaded = State::load(&saved(&state)[..]);
         prop_assert!(loaded.as_ref() == Ok(&state), "{:?}", loaded.err());
     }
 }

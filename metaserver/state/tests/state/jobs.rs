@@ -8,8 +8,6 @@ use levee_meta_state::{
 };
 use levee_proto::api::*;
 
-const GIB: u64 = 1 << 30;
-
 fn begin(state: &mut State, name: &str, id: u64, kind: JobKind) -> Result<VolumeInfo, Problem> {
     let request = BeginJob { id: uuid(id), kind, by: "levee (process 1) on h".into(), stream: None };
     state.apply(&OnVolume { name: name.into(), request })

@@ -11,9 +11,7 @@ const CHUNKS: usize = MAP_PAGE + 300;
 /// A volume of so many chunks with a snapshot that is done, attached to `n1`.
 fn large() -> (State, Epoch) {
     let mut state = cluster(&[10_000, 10_000]);
-    create(&mut state, "v", CHUNKS as u64 * CHUNK_SIZE, 1).unwrap();
-    attach(&mut state, "v", Some("n1")).unwrap();
-    let epoch = open(&mut state, "v", 101).unwrap().epoch;
+    let epoch = create_open(&mut state, "v", CHUNKS as u64 * CHUNK_SIZE, 1).epoch;
     for part in (0..CHUNKS as u32).collect::<Vec<_>>().chunks(256) {
         allocate(&mut state, "v", epoch, part).unwrap();
     }
@@ -50,8 +48,7 @@ fn ancestors_share_the_room_of_an_answer() {
     let (mut state, _) = large();
     state.apply(&Detach { name: "v".into() }).unwrap();
     clone(&mut state, "v@s", Family::single("c")).unwrap();
-    attach(&mut state, "c", Some("n2")).unwrap();
-    let opened = open(&mut state, "c", 102).unwrap();
+    let opened = open_on(&mut state, "c", 2);
     allocate(&mut state, "c", opened.epoch, &[0, 5, 9]).unwrap();
     let opened = open(&mut state, "c", 102).unwrap();
     assert_eq!((indexes(&opened.chunks), opened.more), (vec![0, 5, 9], false));

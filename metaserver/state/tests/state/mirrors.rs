@@ -6,14 +6,10 @@ use levee_meta_state::{AttachRepair, DeleteSnapshot, DeleteVolume, Detach, Detac
 use levee_proto::api::*;
 use levee_proto::*;
 
-const GIB: u64 = 1 << 30;
-
 /// Six nodes, and a complete snapshot `v@a` of a volume with three copies of a chunk.
 fn golden() -> State {
     let mut state = cluster(&[20; 6]);
-    create(&mut state, "v", GIB, 3).unwrap();
-    attach(&mut state, "v", Some("n1")).unwrap();
-    open(&mut state, "v", 101).unwrap();
+    create_open(&mut state, "v", GIB, 3);
     allocate(&mut state, "v", Epoch(1), &[0]).unwrap();
     snapshot(&mut state, &["v@a"]).unwrap();
     sealed(&mut state, "v", Epoch(1), 1).unwrap();
@@ -116,9 +112,7 @@ fn a_cluster_that_is_half_full_or_small_has_none() {
     assert_eq!(state.chores().count(), 0);
 
     let mut state = golden();
-    create(&mut state, "w", 8 * GIB, 3).unwrap();
-    attach(&mut state, "w", Some("n1")).unwrap();
-    open(&mut state, "w", 101).unwrap();
+    create_open(&mut state, "w", 8 * GIB, 3);
     allocate(&mut state, "w", Epoch(1), &(0..20).collect::<Vec<_>>()).unwrap();
     clones(&mut state, "c", 64);
     assert_eq!(state.chores().count(), 0);

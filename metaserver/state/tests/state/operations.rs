@@ -10,9 +10,7 @@ use std::collections::BTreeMap;
 
 fn busy() -> (State, Vec<ChunkInfo>) {
     let mut state = cluster(&[100, 100, 100, 100]);
-    create(&mut state, "v", 1 << 40, 3).unwrap();
-    attach(&mut state, "v", Some("n1")).unwrap();
-    let epoch = open(&mut state, "v", 101).unwrap().epoch;
+    let epoch = create_open(&mut state, "v", 1 << 40, 3).epoch;
     let chunks = allocate(&mut state, "v", epoch, &[0, 1, 2, 3, 4, 5]).unwrap();
     (state, chunks)
 }
@@ -198,9 +196,7 @@ fn a_decision_is_answered_with_what_it_came_to() {
 #[test]
 fn a_running_daemon_can_withdraw_the_replacement_of_its_only_disk() {
     let mut state = cluster(&[100, 100, 100]);
-    create(&mut state, "v", 1 << 40, 3).unwrap();
-    attach(&mut state, "v", Some("n1")).unwrap();
-    let epoch = open(&mut state, "v", 101).unwrap().epoch;
+    let epoch = create_open(&mut state, "v", 1 << 40, 3).epoch;
     allocate(&mut state, "v", epoch, &[0]).unwrap();
     state.apply(&RemoveDisk { disk: DiskId(3), force: true }).unwrap();
     let (old, new) = ((1003, 100), (1903, 100));
@@ -216,9 +212,7 @@ fn a_running_daemon_can_withdraw_the_replacement_of_its_only_disk() {
 #[test]
 fn a_reinstalled_host_takes_the_name_and_the_copies_of_a_removed_node() {
     let mut state = cluster(&[100, 100, 100]);
-    create(&mut state, "v", 1 << 40, 3).unwrap();
-    attach(&mut state, "v", Some("n1")).unwrap();
-    let epoch = open(&mut state, "v", 101).unwrap().epoch;
+    let epoch = create_open(&mut state, "v", 1 << 40, 3).epoch;
     allocate(&mut state, "v", epoch, &[0, 1]).unwrap();
     drain(&mut state, 3, true);
     state.apply(&RemoveNode { node: NodeId(3), force: true }).unwrap();

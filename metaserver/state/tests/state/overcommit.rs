@@ -10,9 +10,7 @@ use std::collections::BTreeSet;
 fn served(nodes: usize) -> State {
     let mut state = cluster(&vec![10; nodes]);
     state.apply(&ChangePlacement { reserve_percent: Some(0), ..Default::default() }).unwrap();
-    create(&mut state, "v", 1 << 40, 1).unwrap();
-    attach(&mut state, "v", Some("n1")).unwrap();
-    open(&mut state, "v", 101).unwrap();
+    create_open(&mut state, "v", 1 << 40, 1);
     state
 }
 

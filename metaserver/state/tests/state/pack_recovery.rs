@@ -4,15 +4,11 @@ use crate::common::*;
 use crate::pack_operations::{begin_apart, hide_behind_clone, salvage, spread_out};
 use crate::pack_scene::{Scene, V};
 use crate::packs::*;
-use crate::recovery::{apply, recover};
-use levee_meta_state::{AcceptLoss, AttachRepair, RemoveDisk, State};
+use crate::recovery::{accept, apply, recover};
+use levee_meta_state::{AcceptLoss, AttachRepair, RemoveDisk};
 use levee_proto::api::*;
 use levee_proto::*;
 use std::collections::BTreeSet;
-
-fn accept(state: &mut State) {
-    apply(state, AcceptLoss { name: "v".into() }.into());
-}
 
 fn fragments(successor: &ChunkInfo) -> &[FragmentInfo] {
     &successor.pack.as_ref().unwrap().fragments

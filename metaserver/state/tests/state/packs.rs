@@ -1,7 +1,7 @@
 //! The steps that replace a chunk by a pack and move a fragment, and where fragments are placed.
 
 use crate::common::*;
-use levee_meta_state::{ConfirmDeleted, Decider, Detach, EnableFeature, FreeSpace, OnVolume, Placing, State, Volume};
+use levee_meta_state::{ConfirmDeleted, Decider, EnableFeature, FreeSpace, OnVolume, Placing, State, Volume};
 use levee_proto::api::*;
 use levee_proto::*;
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,15 +46,10 @@ pub fn set_policy(state: &mut State, name: &str, policy: Option<ColdPolicy>) -> 
     state.apply(&OnVolume { name: name.into(), request: SetColdPolicy { policy } })
 }
 
-pub fn detach(state: &mut State, name: &str) {
-    state.apply(&Detach { name: name.into() }).unwrap();
-}
-
 /// Opens the volume on `n1` with a new epoch.
 pub fn reopen(state: &mut State, name: &str) -> Epoch {
     detach(state, name);
-    attach(state, name, Some("n1")).unwrap();
-    open(state, name, 101).unwrap().epoch
+    open_on(state, name, 1).epoch
 }
 
 /// Also finds hidden volumes.
@@ -159,14 +154,6 @@ pub fn count_nodes(pack: &PackInfo) -> usize {
 
 pub fn fail(state: &mut State, disk: DiskId) {
     set_disk(state, disk.0, DiskState::Dead, Decider::Operator);
-}
-
-pub fn reload(state: &State) -> State {
-    let mut saved = vec![];
-    state.freeze().save(&mut saved).unwrap();
-    let loaded = State::load(&saved[..]).unwrap();
-    assert_eq!((&loaded, loaded.check()), (state, Ok(())));
-    loaded
 }
 
 fn placed(state: &State) -> u64 {

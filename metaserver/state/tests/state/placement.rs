@@ -40,8 +40,7 @@ fn set(state: &mut State, change: ChangePlacement) {
 fn filled(state: &mut State, name: &str, class: Option<DiskClass>, node: u64, chunks: u32) -> Vec<ChunkInfo> {
     let create = CreateVolume { class, ..CreateVolume::new(name, 1 << 44, 3, 2) };
     state.apply(&create).expect("created");
-    attach(state, name, Some(&format!("n{node}"))).expect("attached");
-    let epoch = open(state, name, 100 + node).expect("opened").epoch;
+    let epoch = open_on(state, name, node).epoch;
     let indexes: Vec<u32> = (0..chunks).collect();
     let placed = indexes.chunks(256).flat_map(|some| allocate(state, name, epoch, some).expect("placed")).collect();
     state.check().expect("sound");
@@ -198,9 +197,7 @@ fn partners(chunks: &[ChunkInfo]) -> BTreeMap<NodeId, BTreeSet<NodeId>> {
 fn what_is_kept_for_repairs_is_given_to_repairs_only_and_full_disks_get_nothing() {
     let mut state = cluster(&[100, 100, 100, 100]);
     set(&mut state, ChangePlacement { reserve_percent: Some(20), local_copy: Some(false), ..Default::default() });
-    create(&mut state, "v", 1 << 40, 3).unwrap();
-    attach(&mut state, "v", Some("n1")).unwrap();
-    let epoch = open(&mut state, "v", 101).unwrap().epoch;
+    let epoch = create_open(&mut state, "v", 1 << 40, 3).epoch;
     let placed = allocate(&mut state, "v", epoch, &(0..105).collect::<Vec<_>>()).unwrap();
     let lost = placed[0].replicas[1];
     let dead = |state| {
@@ -221,9 +218,7 @@ fn what_is_kept_for_repairs_is_given_to_repairs_only_and_full_disks_get_nothing(
     assert!(problem.kind == ProblemKind::NoSpace && problem.detail.contains("kept for repairs"), "{problem}");
 
     let mut state = cluster(&[100, 100, 100, 100]);
-    create(&mut state, "v", 1 << 40, 3).unwrap();
-    attach(&mut state, "v", Some("n1")).unwrap();
-    let epoch = open(&mut state, "v", 101).unwrap().epoch;
+    let epoch = create_open(&mut state, "v", 1 << 40, 3).epoch;
     let request = AllocateChunks { epoch, indexes: (0..40).collect() };
     let (alive, full) = (everyone(&state), BTreeSet::from([DiskId(1)]));
     state.apply(&Placing { name: "v".into(), request, alive, full, space: None }).unwrap();

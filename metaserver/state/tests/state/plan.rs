@@ -22,8 +22,7 @@ fn scene(sizes: &[u64], zones: &[u8], filled: usize, chunks: u32) -> State {
     let policy = ChangePlacement { local_copy: Some(false), reserve_percent: Some(0), ..Default::default() };
     state.apply(&policy).unwrap();
     create(&mut state, "v", 1 << 44, 3).unwrap();
-    attach(&mut state, "v", Some("n0")).unwrap();
-    let epoch = open(&mut state, "v", 100).unwrap().epoch;
+    let epoch = open_on(&mut state, "v", 0).epoch;
     for some in (0..chunks).collect::<Vec<_>>().chunks(256) {
         allocate(&mut state, "v", epoch, some).expect("there is room");
     }

@@ -8,7 +8,6 @@ use levee_proto::NodeId;
 use levee_proto::api::*;
 use serde_json::{Value, json};
 
-const GIB: u64 = 1 << 30;
 const HOUR_MS: u64 = 3_600_000;
 
 /// Project `p` has volume `v` of 1 GiB in two copies, with a snapshot `s`.
@@ -84,8 +83,7 @@ fn a_project_above_its_quotas_writes_and_shrinks() {
     assert_eq!(kind(state.apply(&Flatten { name: "p:c".into() })), ProblemKind::OverQuota);
     limit(&mut state, Resource::ProvisionedBytes, 0);
     resize(&mut state, "p:v", GIB / 2, true).unwrap();
-    attach(&mut state, "p:v", Some("n1")).unwrap();
-    let epoch = open(&mut state, "p:v", 101).unwrap().epoch;
+    let epoch = open_on(&mut state, "p:v", 1).epoch;
     let copy = allocate(&mut state, "p:v", epoch, &[0]).unwrap()[0].replicas[0];
     let stored = |sizes, answered| state.freeze().stored(&sizes, &answered).pop().unwrap().1;
     assert_eq!(stored([(copy.replica, 100)].into(), [copy.node].into()), Reading::Stored(200));

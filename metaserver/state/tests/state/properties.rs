@@ -118,23 +118,9 @@ fn start() -> State {
     for (i, copies) in (0..3).zip(1..) {
         let name = format!("v{i}");
         create(&mut state, &name, 1 << 30, copies).expect("created");
-        attach(&mut state, &name, Some(&format!("n{copies}"))).expect("attached");
-        open(&mut state, &name, 100 + u64::from(copies)).expect("opened");
+        open_on(&mut state, &name, copies.into());
     }
     state
-}
-
-fn bytes(state: &State) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    state.freeze().save(&mut bytes).expect("a snapshot");
-    bytes
-}
-
-/// What a snapshot makes of it.
-fn reread(state: &State) -> State {
-    let read = State::load(bytes(state).as_slice()).expect("a valid snapshot");
-    assert_eq!((&read, read.check()), (state, Ok(())));
-    read
 }
 
 /// Little else than versions, and gateways that do their part.
@@ -239,11 +225,11 @@ fn run(start: fn() -> State, raw: Vec<Command>) -> Result<(), TestCaseError> {
     let mut replayed = start();
     for (i, command) in log.iter().enumerate() {
         if i == log.len() / 2 {
-            replayed = reread(&replayed);
+            replayed = reload(&replayed);
         }
         let _ = replayed.apply(command);
     }
-    prop_assert_eq!(bytes(&replayed), bytes(&state));
+    prop_assert_eq!(saved(&replayed), saved(&state));
     Ok(())
 }
 

@@ -5,8 +5,6 @@ use levee_meta_state::{DeleteVolumeType, OnVolume, SetProjectQos, State, UpdateV
 use levee_proto::NodeId;
 use levee_proto::api::*;
 
-const GIB: u64 = 1 << 30;
-
 fn policy(iops: u64, iops_per_gib: Option<u64>) -> IoPolicy {
     IoPolicy { limits: IoRates { iops: Some(iops), ..IoRates::default() }, iops_per_gib, ..IoPolicy::default() }
 }

@@ -7,14 +7,6 @@ use levee_meta_state::{
 use levee_proto::api::*;
 use levee_proto::*;
 
-const GIB: u64 = 1 << 30;
-
-fn detach(state: &mut State, name: &str) -> VolumeInfo {
-    let info = state.apply(&Detach { name: name.into() }).unwrap();
-    state.check().unwrap();
-    info
-}
-
 fn names(state: &State) -> Vec<String> {
     state.volumes_after("", 99).into_iter().map(|v| v.name).collect()
 }

@@ -10,9 +10,7 @@ use levee_proto::*;
 /// Four nodes; a volume on the first three, served by the first. The fourth is empty.
 pub fn uneven() -> (State, Vec<ChunkInfo>) {
     let mut state = cluster(&[100, 100, 100]);
-    create(&mut state, "v", 1 << 40, 3).unwrap();
-    attach(&mut state, "v", Some("n1")).unwrap();
-    let epoch = open(&mut state, "v", 101).unwrap().epoch;
+    let epoch = create_open(&mut state, "v", 1 << 40, 3).epoch;
     let chunks = allocate(&mut state, "v", epoch, &(0..40).collect::<Vec<_>>()).unwrap();
     register(&mut state, &node_named("n4", 104, &[(1004, 100)])).unwrap();
     (state, chunks)
@@ -128,9 +126,7 @@ fn nothing_moves_that_would_bring_copies_closer_to_each_other() {
         node.zone = Some(zone.into());
         register(&mut state, &node).unwrap();
     }
-    create(&mut state, "v", 1 << 40, 3).unwrap();
-    attach(&mut state, "v", Some("n1")).unwrap();
-    let epoch = open(&mut state, "v", 101).unwrap().epoch;
+    let epoch = create_open(&mut state, "v", 1 << 40, 3).epoch;
     let chunk = allocate(&mut state, "v", epoch, &[0]).unwrap().remove(0);
     start(&mut state, vec![to_fourth(&chunk, 2)]).unwrap();
     let status = state.rebalance_status();

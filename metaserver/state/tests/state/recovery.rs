@@ -6,11 +6,13 @@ use levee_proto::api::*;
 use levee_proto::*;
 use std::collections::BTreeMap;
 
-const GIB: u64 = 1 << 30;
-
 pub fn apply(state: &mut State, command: Command) {
     state.apply(&command).unwrap_or_else(|p| panic!("{command:?}: {p}"));
     state.check().expect("a sound state");
+}
+
+pub fn accept(state: &mut State) {
+    apply(state, AcceptLoss { name: "v".into() }.into());
 }
 
 /// What each daemon's disks hold, in the end of the lost part.
@@ -87,9 +89,7 @@ impl World {
 /// A volume `v` of three copies on four nodes, attached to `n1`, with a chunk at 0; its first gateway.
 pub fn with_volume() -> (State, World, OpenedVolume, ChunkInfo) {
     let mut state = cluster(&[100, 100, 100, 100]);
-    create(&mut state, "v", GIB, 3).unwrap();
-    attach(&mut state, "v", Some("n1")).unwrap();
-    let first = open(&mut state, "v", 101).unwrap();
+    let first = create_open(&mut state, "v", GIB, 3);
     let chunk = allocate(&mut state, "v", first.epoch, &[0]).unwrap().remove(0);
     let mut world = World::default();
     world.opened(&OpenedVolume { chunks: vec![chunk.clone()], ..first.clone() });
@@ -129,8 +129,7 @@ fn no_id_and_no_epoch_is_given_out_twice() {
     let second = open(&mut lost, "v", 201).unwrap();
     world.opened(&second);
     create(&mut lost, "w", GIB, 3).unwrap();
-    attach(&mut lost, "w", Some("n2")).unwrap();
-    let other = open(&mut lost, "w", 102).unwrap();
+    let other = open_on(&mut lost, "w", 2);
     let lost_chunks = allocate(&mut lost, "w", other.epoch, &[0, 1]).unwrap();
     let (attached, lost_volume) = (attachment(&lost, "w").attachment, lost.volume_named("w").unwrap().id);
 
@@ -139,8 +138,7 @@ fn no_id_and_no_epoch_is_given_out_twice() {
     let again = open(&mut state, "v", 101).unwrap();
     assert!(again.epoch > second.epoch && second.epoch > first.epoch, "{} after {}", again.epoch, second.epoch);
     create(&mut state, "x", GIB, 3).unwrap();
-    attach(&mut state, "x", Some("n2")).unwrap();
-    let new = open(&mut state, "x", 102).unwrap();
+    let new = open_on(&mut state, "x", 2);
     let chunks = allocate(&mut state, "x", new.epoch, &[0, 1]).unwrap();
     assert!(new.id > lost_volume && attachment(&state, "x").attachment > attached);
     let largest = |chunks: &[ChunkInfo]| chunks.iter().flat_map(|c| c.replicas.iter().map(|r| r.replica)).max();

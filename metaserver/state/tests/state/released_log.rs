@@ -4,6 +4,7 @@
 //! `released/VERSION.state.zst` is the snapshot that it made of them. `released/VERSION-golden/` has the golden
 //! files of a release, with every kind of command. The files are never regenerated.
 
+use crate::common::saved;
 use levee_meta_state::{Change, Command, State};
 use serde::Deserialize;
 use serde_json::Value;
@@ -23,8 +24,7 @@ fn fixture(name: &str) -> String {
 
 /// The saved lines, without what may change between releases: messages, and the content of remembered responses.
 fn records(state: &State) -> Vec<Value> {
-    let mut saved = Vec::new();
-    state.freeze().save(&mut saved).expect("memory takes it");
+    let saved = saved(state);
     let lines = serde_json::Deserializer::from_slice(&saved).into_iter();
     let mut lines: Vec<Value> = lines.map(|line| line.expect("JSON")).collect();
     let tables = &mut lines[0]["head"]["tables"];

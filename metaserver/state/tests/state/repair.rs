@@ -1,14 +1,10 @@
 //! The rules of repair: disks out of service, changes of replica sets, volumes repaired while nobody uses them.
 
 use crate::common::*;
-use levee_meta_state::{
-    AttachRepair, Command, Decider, DeleteVolume, Detach, DetachRepair, SetBackgroundRate, SetDisk, State,
-};
+use levee_meta_state::{AttachRepair, Command, Decider, DeleteVolume, DetachRepair, SetBackgroundRate, SetDisk, State};
 use levee_proto::api::*;
 use levee_proto::*;
 use std::collections::BTreeSet;
-
-const GIB: u64 = 1 << 30;
 
 /// Node `n<i>` with disks `10 * i` and `10 * i + 1`, ids in that order; `v` with three copies, opened on n1.
 fn two_disks_each(nodes: u64) -> (State, Epoch) {
@@ -16,9 +12,7 @@ fn two_disks_each(nodes: u64) -> (State, Epoch) {
     for i in 1..=nodes {
         register(&mut state, &node_named(&format!("n{i}"), 100 + i, &[(10 * i, 20), (10 * i + 1, 20)])).unwrap();
     }
-    create(&mut state, "v", GIB, 3).unwrap();
-    attach(&mut state, "v", Some("n1")).unwrap();
-    let epoch = open(&mut state, "v", 101).unwrap().epoch;
+    let epoch = create_open(&mut state, "v", GIB, 3).epoch;
     (state, epoch)
 }
 
@@ -32,10 +26,6 @@ fn nodes(chunk: &ChunkInfo) -> BTreeSet<u32> {
 
 fn ids(nodes: &[u32]) -> BTreeSet<NodeId> {
     nodes.iter().map(|n| NodeId(*n)).collect()
-}
-
-fn detach(state: &mut State) {
-    state.apply(&Detach { name: "v".into() }).unwrap();
 }
 
 #[test]
@@ -122,7 +112,7 @@ fn only_the_gateway_of_the_present_epoch_changes_sets() {
     let unknown = ChunkInfo { index: 5, ..chunk.clone() };
     let none = change(&mut state, "v", epoch, &[attempt, (&unknown, &[], 1)]).unwrap_err();
     assert_eq!(none.kind, ProblemKind::NotFound);
-    detach(&mut state);
+    detach(&mut state, "v");
     attach(&mut state, "v", Some("n1")).unwrap();
     let not_open = change(&mut state, "v", epoch, &[attempt]).unwrap_err();
     assert_eq!(not_open.kind, ProblemKind::Fenced, "the new attachment is not open");
@@ -264,13 +254,11 @@ fn a_dead_disk_keeps_up_no_deletions() {
     let mut state = cluster(&[]);
     let many = 2 * levee_meta_state::limits::MAX_DELETES as u64;
     register(&mut state, &node_named("n1", 101, &[(1, many), (2, many)])).unwrap();
-    create(&mut state, "v", many * CHUNK_SIZE, 1).unwrap();
-    attach(&mut state, "v", Some("n1")).unwrap();
-    let epoch = open(&mut state, "v", 101).unwrap().epoch;
+    let epoch = create_open(&mut state, "v", many * CHUNK_SIZE, 1).epoch;
     for first in (0..1500).step_by(250) {
         allocate(&mut state, "v", epoch, &(first..first + 250).collect::<Vec<_>>()).unwrap();
     }
-    detach(&mut state);
+    detach(&mut state, "v");
     state.apply(&DeleteVolume { name: "v".into() }).unwrap();
     set_disk(&mut state, 1, DiskState::Dead, Decider::Failure);
     let page = state.intent(NodeId(1), 0).unwrap().deletes;
@@ -285,7 +273,7 @@ fn a_volume_is_repaired_while_nobody_uses_it() {
     let id = state.volume_named("v").unwrap().id;
     let repair = Command::AttachRepair(AttachRepair { volume: id, node: NodeId(2) });
     assert_eq!(kind(state.apply(&repair)), ProblemKind::Conflict, "somebody uses it");
-    detach(&mut state);
+    detach(&mut state, "v");
     assert!(!needs_repair(&state, id));
     set_disk(&mut state, chunk.replicas[0].disk.0, DiskState::Dead, Decider::Silence);
     assert!(needs_repair(&state, id));
@@ -299,7 +287,7 @@ fn a_volume_is_repaired_while_nobody_uses_it() {
     change(&mut state, "v", epoch, &[(&chunk, &[chunk.replicas[0].replica], 1)]).unwrap();
 
     // To users it is detached.
-    detach(&mut state);
+    detach(&mut state, "v");
     assert_eq!(attachment(&state, "v"), at);
     attach(&mut state, "v", Some("n3")).unwrap();
     let user = attachment(&state, "v");
@@ -309,7 +297,7 @@ fn a_volume_is_repaired_while_nobody_uses_it() {
     state.apply(&DetachRepair { volume: id, attachment: user.attachment }).unwrap();
     assert_eq!(attachment(&state, "v"), user, "only a repair is ended");
 
-    detach(&mut state);
+    detach(&mut state, "v");
     state.apply(&repair).unwrap();
     state.check().unwrap();
     state.apply(&DeleteVolume { name: "v".into() }).unwrap();

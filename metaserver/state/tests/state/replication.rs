@@ -8,8 +8,6 @@ use levee_meta_state::{
 use levee_proto::api::*;
 use uuid::Uuid;
 
-const GIB: u64 = 1 << 30;
-
 /// One site with its replicator.
 struct Site {
     state: State,

@@ -107,8 +107,7 @@ fn a_backup_goes_with_the_last_volume_that_needs_it() {
     state.check().unwrap();
     assert!(state.volume(backup).is_some());
     state.apply(&Flatten { name: "b".into() }).unwrap();
-    attach(&mut state, "b", Some("n1")).unwrap();
-    let epoch = open(&mut state, "b", 101).unwrap().epoch;
+    let epoch = open_on(&mut state, "b", 1).epoch;
     state.apply(&OnVolume { name: "b".into(), request: Flattened { epoch } }).unwrap();
     state.check().unwrap();
     assert!(state.volume(backup).is_none() && state.volume_named("b").unwrap().parent.is_none());

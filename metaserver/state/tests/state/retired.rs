@@ -11,9 +11,7 @@ const EPOCH: Epoch = Epoch(1);
 fn replaced() -> (State, ChunkInfo, ChunkInfo) {
     let mut state = cluster(&[20; 5]);
     enable_findings(&mut state);
-    create(&mut state, "v", 1 << 30, 3).unwrap();
-    attach(&mut state, "v", Some("n1")).unwrap();
-    open(&mut state, "v", 101).unwrap();
+    create_open(&mut state, "v", 1 << 30, 3);
     let before = allocate(&mut state, "v", EPOCH, &[0]).unwrap().remove(0);
     let old = before.replicas[1];
     set_disk(&mut state, old.disk.0, DiskState::Dead, Decider::Silence);
@@ -30,9 +28,8 @@ fn is_deleted(state: &State, place: ReplicaPlace) -> bool {
 #[test]
 fn a_release_deletes_it_and_a_repeated_removal_does_not() {
     let (mut state, before, after) = replaced();
-    let (old, mut saved) = (before.replicas[1], Vec::new());
-    state.freeze().save(&mut saved).unwrap();
-    assert_eq!(State::load(&saved[..]).unwrap(), state);
+    let old = before.replicas[1];
+    reload(&state);
     for (chunk, is_released) in [(&before, false), (&after, true)] {
         change(&mut state, "v", EPOCH, &[(chunk, &[old.replica], 0)]).unwrap();
         assert_eq!(is_deleted(&state, old), is_released);

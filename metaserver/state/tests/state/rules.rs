@@ -8,8 +8,6 @@ use levee_proto::api::*;
 use levee_proto::*;
 use std::collections::{BTreeMap, BTreeSet};
 
-const GIB: u64 = 1 << 30;
-
 #[test]
 fn a_node_keeps_its_id_and_a_disk_its_owner() {
     let mut state = cluster(&[10, 10]);
@@ -162,8 +160,7 @@ fn an_epoch_belongs_to_one_incarnation_of_one_attachment() {
 fn chunks_are_allocated_once_and_the_gateway_gets_a_copy() {
     let mut state = cluster(&[100, 100, 100, 100]);
     create(&mut state, "v", GIB, 3).unwrap();
-    attach(&mut state, "v", Some("n4")).unwrap();
-    let epoch = open(&mut state, "v", 104).unwrap().epoch;
+    let epoch = open_on(&mut state, "v", 4).epoch;
 
     let chunks = allocate(&mut state, "v", epoch, &[3, 0, 3]).unwrap();
     assert_eq!(chunks.iter().map(|c| c.index).collect::<Vec<_>>(), [3, 0, 3]);
@@ -249,9 +246,7 @@ fn a_full_cluster_refuses_all_or_nothing_and_recovers() {
 #[test]
 fn live_nodes_come_first_and_enough_of_them() {
     let mut state = cluster(&[10, 10, 10, 10]);
-    create(&mut state, "v", GIB, 3).unwrap();
-    attach(&mut state, "v", Some("n1")).unwrap();
-    let epoch = open(&mut state, "v", 101).unwrap().epoch;
+    let epoch = create_open(&mut state, "v", GIB, 3).epoch;
     let mut places = |index: u32, alive: &[u32]| {
         let alive = alive.iter().map(|n| NodeId(*n)).collect();
         let request = AllocateChunks { epoch, indexes: vec![index] };

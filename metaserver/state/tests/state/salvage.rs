@@ -11,20 +11,14 @@ use std::collections::BTreeSet;
 /// A detached volume `v` with one chunk, which has a copy on each of the first nodes. As many others are spare.
 fn written(copies: u8, min_copies: u8) -> State {
     let mut state = cluster(&vec![10; copies.into()]);
-    let options = Default::default();
-    state.apply(&CreateVolume { options, ..CreateVolume::new("v", 1 << 30, copies, min_copies) }).unwrap();
-    attach(&mut state, "v", Some("n1")).unwrap();
-    let epoch = open(&mut state, "v", 101).unwrap().epoch;
+    state.apply(&CreateVolume::new("v", 1 << 30, copies, min_copies)).unwrap();
+    let epoch = open_on(&mut state, "v", 1).epoch;
     allocate(&mut state, "v", epoch, &[0]).unwrap();
-    detach(&mut state);
+    detach(&mut state, "v");
     for n in u64::from(copies) + 1..=u64::from(copies) * 2 {
         register(&mut state, &node_named(&format!("n{n}"), 100 + n, &[(1000 + n, 10)])).unwrap();
     }
     state
-}
-
-fn detach(state: &mut State) {
-    state.apply(&Detach { name: "v".into() }).unwrap();
 }
 
 fn plan(state: &State, name: &str) -> Result<SalvagePlan, Problem> {
@@ -118,11 +112,10 @@ fn the_consent_ends_with_its_attachment_and_no_user_gets_it() {
 /// Clones `one` and `two` of `v`, which has its only copy on disk 1.
 fn family() -> State {
     let mut state = written(1, 1);
-    attach(&mut state, "v", Some("n1")).unwrap();
-    let epoch = open(&mut state, "v", 101).unwrap().epoch;
+    let epoch = open_on(&mut state, "v", 1).epoch;
     snapshot(&mut state, &["v@s"]).unwrap();
     sealed(&mut state, "v", epoch, 1).unwrap();
-    detach(&mut state);
+    detach(&mut state, "v");
     for name in ["one", "two"] {
         clone(&mut state, "v@s", Family::single(name)).unwrap();
     }

@@ -33,9 +33,7 @@ impl Shape {
     fn filled(self, level: u32, percent: u64) -> State {
         let mut state = cluster_at(level, &[]);
         (1..=self.nodes).for_each(|n| self.join(&mut state, n));
-        create(&mut state, "v", 1 << 44, 3).unwrap();
-        attach(&mut state, "v", Some("n1")).unwrap();
-        let epoch = open(&mut state, "v", 101).unwrap().epoch;
+        let epoch = create_open(&mut state, "v", 1 << 44, 3).epoch;
         let indexes: Vec<u32> = (0..(self.slots() * percent).div_ceil(300) as u32).collect();
         for group in indexes.chunks(4) {
             allocate(&mut state, "v", epoch, group).unwrap_or_else(|problem| panic!("{self:?}: {problem}"));

@@ -7,14 +7,10 @@ use levee_meta_state::{
 use levee_proto::api::*;
 use levee_proto::*;
 
-const GIB: u64 = 1 << 30;
-
 /// A volume that was written: attached, opened as epoch 1, with chunks.
 fn written(chunks: &[u32]) -> State {
     let mut state = cluster(&[100, 100, 100]);
-    create(&mut state, "v", GIB, 3).unwrap();
-    attach(&mut state, "v", Some("n1")).unwrap();
-    let opened = open(&mut state, "v", 101).unwrap();
+    let opened = create_open(&mut state, "v", GIB, 3);
     allocate(&mut state, "v", opened.epoch, chunks).unwrap();
     state
 }

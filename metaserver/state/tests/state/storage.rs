@@ -25,8 +25,7 @@ pub fn mixed(zones: &[Option<&str>], hdds: &[u64]) -> State {
     state.apply(&EnableFeature { feature: FEATURE_SET_COPIES.into() }).unwrap();
     let (name, class, options) = ("v".into(), Some(DiskClass::Ssd), Default::default());
     state.apply(&CreateVolume { name, size: 1 << 30, copies: 3, min_copies: 2, class, options }).unwrap();
-    attach(&mut state, "v", Some("n1")).unwrap();
-    let epoch = open(&mut state, "v", 101).unwrap().epoch;
+    let epoch = open_on(&mut state, "v", 1).epoch;
     allocate(&mut state, "v", epoch, &Vec::from_iter(0..CHUNKS)).unwrap();
     state
 }
@@ -217,8 +216,7 @@ fn a_detached_volume_is_opened_for_more_copies_unless_they_are_paused_or_repairs
 
     let (name, class, options) = ("w".into(), Some(DiskClass::Hdd), Default::default());
     state.apply(&CreateVolume { name, size: 1 << 30, copies: 2, min_copies: 1, class, options }).unwrap();
-    attach(&mut state, "w", Some("n1")).unwrap();
-    let epoch = open(&mut state, "w", 101).unwrap().epoch;
+    let epoch = open_on(&mut state, "w", 1).epoch;
     let disk = allocate(&mut state, "w", epoch, &[0]).unwrap()[0].replicas[0].disk;
     set_disk(&mut state, disk.0, DiskState::Dead, Decider::Operator);
     assert!(!is_due(&state));

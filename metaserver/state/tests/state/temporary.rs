@@ -1,16 +1,8 @@
 //! Attachments that commands make for their own work.
 
 use crate::common::*;
-use levee_meta_state::{
-    Attach, AttachTemporarily, BeginMigration, Detach, DetachOwned, EnableFeature, OnVolume, State,
-};
+use levee_meta_state::{Attach, AttachTemporarily, BeginMigration, DetachOwned, EnableFeature, OnVolume, State};
 use levee_proto::api::*;
-
-fn unused() -> State {
-    let mut state = golden();
-    state.apply(&Detach { name: "golden".into() }).unwrap();
-    state
-}
 
 fn borrow(state: &mut State, name: &str, owner: u64, movable: bool) -> VolumeInfo {
     let attach = Attach { name: name.into(), node: Some("n1".into()), alive: everyone(state) };
@@ -27,7 +19,7 @@ fn release(state: &mut State, name: &str, owner: u64) -> Option<String> {
 #[test]
 fn only_the_owner_ends_a_temporary_attachment() {
     for name in ["golden", "golden@s"] {
-        let mut state = unused();
+        let mut state = detached_golden();
         assert_eq!(borrow(&mut state, name, 1, false).attachment_owner(), Some(uuid(1)));
         assert_eq!(borrow(&mut state, name, 2, false).attachment_owner(), Some(uuid(1)), "the first one keeps it");
         assert_eq!(release(&mut state, name, 2).as_deref(), Some("n1"));
@@ -47,7 +39,7 @@ fn only_the_owner_ends_a_temporary_attachment() {
 fn a_user_takes_a_temporary_attachment_over() {
     for name in ["golden", "golden@s"] {
         for (node, movable) in [(None, false), (Some("n1"), false), (Some("n2"), true)] {
-            let mut state = unused();
+            let mut state = detached_golden();
             let before = borrow(&mut state, name, 1, movable).attachment.unwrap();
             let after = attach(&mut state, name, node).unwrap().attachment.unwrap();
             assert_eq!((after.temporary, after.attachment != before.attachment), (None, movable));
@@ -59,7 +51,7 @@ fn a_user_takes_a_temporary_attachment_over() {
 #[test]
 fn a_transfer_is_not_moved_and_an_import_is_not_taken_over() {
     for (job, node) in [(JobKind::Export, "n2"), (JobKind::Import, "n1")] {
-        let mut state = unused();
+        let mut state = detached_golden();
         let request = BeginJob { id: uuid(1), kind: job, by: "levee".into(), stream: None };
         state.apply(&OnVolume { name: "golden".into(), request }).unwrap();
         borrow(&mut state, "golden", 1, false);

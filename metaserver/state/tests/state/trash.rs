@@ -10,12 +10,6 @@ use levee_proto::{DiskId, NodeId, VolumeId};
 
 const DAY: u64 = 86_400_000;
 
-fn detached() -> State {
-    let mut state = golden();
-    state.apply(&Detach { name: "golden".into() }).unwrap();
-    state
-}
-
 /// Each deletion is later than the one before.
 fn trash(state: &mut State, name: &str) -> VolumeId {
     let id = state.volume_named(name).unwrap().id;
@@ -52,7 +46,7 @@ fn schedule(name: &str, volumes: &str) -> Schedule {
 
 #[test]
 fn a_clone_in_the_trash_keeps_its_parent_but_not_its_name() {
-    let mut state = detached();
+    let mut state = detached_golden();
     clone(&mut state, "golden@s", Family::single("c")).unwrap();
     let id = trash(&mut state, "c");
     state.apply(&DeleteSnapshot(at("golden@s"))).unwrap();
@@ -97,7 +91,7 @@ fn a_late_eviction_purges_nothing_that_has_got_more_time() {
 
 #[test]
 fn only_volumes_that_keep_space_give_way() {
-    let mut state = detached();
+    let mut state = detached_golden();
     create(&mut state, "empty", 4096, 1).unwrap();
     clone(&mut state, "golden@s", Family { name: "c".into(), count: Some(2), first: 1 }).unwrap();
     state.apply(&DeleteSnapshot(at("golden@s"))).unwrap();
@@ -111,7 +105,7 @@ fn only_volumes_that_keep_space_give_way() {
 
 #[test]
 fn the_trash_is_bounded_and_takes_nothing_worthless() {
-    let mut state = detached();
+    let mut state = detached_golden();
     for kind in [JobKind::Import, JobKind::Copy] {
         create(&mut state, "v", 4096, 1).unwrap();
         state.apply(&job("v", kind)).unwrap();
@@ -128,7 +122,7 @@ fn the_trash_is_bounded_and_takes_nothing_worthless() {
 
 #[test]
 fn protection_holds_on_every_path() {
-    let mut state = detached();
+    let mut state = detached_golden();
     for name in ["a", "b", "temporary"] {
         create(&mut state, name, 4096, 1).unwrap();
     }
@@ -170,7 +164,7 @@ fn protection_holds_on_every_path() {
 
 #[test]
 fn clones_schedules_and_repairs_follow_a_rename() {
-    let mut state = detached();
+    let mut state = detached_golden();
     clone(&mut state, "golden@s", Family::single("c")).unwrap();
     for (name, volumes) in [("a", "golden"), ("b", "gold*"), ("c", "*"), ("d", "c")] {
         state.apply(&schedule(name, volumes)).unwrap();
@@ -199,7 +193,7 @@ fn clones_schedules_and_repairs_follow_a_rename() {
 
 #[test]
 fn what_was_in_the_trash_at_a_recovery_is_not_purged_early() {
-    let mut state = detached();
+    let mut state = detached_golden();
     state.apply(&DeleteSnapshot(at("golden@s"))).unwrap();
     let id = trash(&mut state, "golden");
     let disks = state.disks().map(|(id, _)| id).collect();
@@ -210,7 +204,7 @@ fn what_was_in_the_trash_at_a_recovery_is_not_purged_early() {
 
 #[test]
 fn the_retention_starts_again_when_a_metadata_backup_is_restored() {
-    let mut state = detached();
+    let mut state = detached_golden();
     state.apply(&DeleteSnapshot(at("golden@s"))).unwrap();
     let id = trash(&mut state, "golden");
     let mut saved = vec![];

@@ -3,7 +3,7 @@
 use crate::common::*;
 use crate::histories::attach_and_open;
 use crate::pack_scene::{Scene, V};
-use crate::packs::{chunk, cluster_in, deletes, reload, replica_ids};
+use crate::packs::{chunk, cluster_in, deletes, replica_ids};
 use crate::recovery::{apply, recover, recovered};
 use levee_meta_state::{AcceptLoss, AdoptUnknown, DeleteVolume, Detach, FreeUnknown, RemoveDisk, RemoveNode, State};
 use levee_proto::api::*;

@@ -11,9 +11,7 @@ use levee_proto::*;
 /// `v` has a whole chunk at 0, and at 1 a chunk that was moved once and is on no disk. They share only node 1.
 fn with_freed_chunk(level: u32) -> (State, World, ChunkInfo) {
     let mut state = cluster_at(level, &[100; 6]);
-    create(&mut state, "v", 1 << 30, 3).unwrap();
-    attach(&mut state, "v", Some("n1")).unwrap();
-    let epoch = open(&mut state, "v", 101).unwrap().epoch;
+    let epoch = create_open(&mut state, "v", 1 << 30, 3).epoch;
     let mut world = World { records_positions: true, ..World::default() };
     world.hold(V, &allocate(&mut state, "v", epoch, &[0, 1]).unwrap()[0], 1);
     let moved = move_copy(&mut state, 1);

@@ -1,7 +1,7 @@
 //! A small cluster to send commands to.
 #![allow(dead_code)]
 
-use levee_meta_state::{Attach, BeginSnapshots, Decider, Found, OnVolume, Placing, SetDisk, State};
+use levee_meta_state::{Attach, BeginSnapshots, Decider, Detach, Found, OnVolume, Placing, SetDisk, State};
 use levee_proto::api::*;
 use levee_proto::*;
 use std::collections::BTreeSet;
@@ -12,6 +12,7 @@ pub fn uuid(n: u64) -> Uuid {
     Uuid::from_u128(u128::from(n) + 1)
 }
 
+pub const GIB: u64 = 1 << 30;
 pub const CLUSTER: Uuid = Uuid::from_u128(77);
 
 pub fn node_named(name: &str, incarnation: u64, disks: &[(u64, u64)]) -> RegisterNode {
@@ -80,6 +81,26 @@ pub fn open(state: &mut State, name: &str, incarnation: u64) -> Result<OpenedVol
     let at = attachment(state, name);
     let request = OpenVolume { node: at.node, incarnation: uuid(incarnation), attachment: at.attachment, fenced: None };
     state.apply(&OnVolume { name: name.into(), request })
+}
+
+/// Attaches the volume to `n<node>` of a [`cluster`], and opens it.
+#[track_caller]
+pub fn open_on(state: &mut State, name: &str, node: u64) -> OpenedVolume {
+    attach(state, name, Some(&format!("n{node}"))).unwrap();
+    open(state, name, 100 + node).unwrap()
+}
+
+/// A new volume that is open on `n1`.
+#[track_caller]
+pub fn create_open(state: &mut State, name: &str, size: u64, copies: u8) -> OpenedVolume {
+    create(state, name, size, copies).unwrap();
+    open_on(state, name, 1)
+}
+
+pub fn detach(state: &mut State, name: &str) -> VolumeInfo {
+    let info = state.apply(&Detach { name: name.into() }).unwrap();
+    state.check().unwrap();
+    info
 }
 
 pub fn allocate(state: &mut State, name: &str, epoch: Epoch, indexes: &[u32]) -> Result<Vec<ChunkInfo>, Problem> {
@@ -171,13 +192,30 @@ pub fn resize(state: &mut State, name: &str, size: u64, allow_shrink: bool) -> R
 /// A volume `golden` of 1 GiB with two chunks and a snapshot `s` that is done, attached to `n1`.
 pub fn golden() -> State {
     let mut state = cluster(&[100, 100, 100]);
-    create(&mut state, "golden", 1 << 30, 2).unwrap();
-    attach(&mut state, "golden", Some("n1")).unwrap();
-    let opened = open(&mut state, "golden", 101).unwrap();
+    let opened = create_open(&mut state, "golden", GIB, 2);
     allocate(&mut state, "golden", opened.epoch, &[0, 3]).unwrap();
     snapshot(&mut state, &["golden@s"]).unwrap();
     sealed(&mut state, "golden", opened.epoch, 1).unwrap();
     state
+}
+
+pub fn detached_golden() -> State {
+    let mut state = golden();
+    detach(&mut state, "golden");
+    state
+}
+
+pub fn saved(state: &State) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    state.freeze().save(&mut bytes).expect("memory takes it");
+    bytes
+}
+
+/// Saves and loads the state, which must not change it.
+pub fn reload(state: &State) -> State {
+    let loaded = State::load(&saved(state)[..]).expect("a valid snapshot");
+    assert_eq!((&loaded, loaded.check()), (state, Ok(())));
+    loaded
 }
 
 pub fn needs_repair(state: &State, id: VolumeId) -> bool {
