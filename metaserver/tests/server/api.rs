@@ -5,9 +5,6 @@ use levee_proto::api::*;
 use levee_proto::*;
 use std::collections::BTreeSet;
 
-/// Nodes that send no heartbeats stay up, however slow the machine is.
-const PATIENT: [&str; 2] = ["--down-after", "3600"];
-
 #[tokio::test]
 async fn volumes_are_created_listed_and_deleted() {
     let group = Group::start(1, &PATIENT).await;
@@ -331,9 +328,7 @@ async fn gateways_do_not_get_into_each_others_way() {
 
 #[tokio::test]
 async fn a_map_is_told_from_an_index_on_and_to_the_newest_gateway() {
-    let group = Group::start(1, &PATIENT).await;
-    let c = group.client(0);
-    c.register(1, 11).await;
+    let (_group, c, _) = one_node().await;
     let id = c.create("v", 1).await.unwrap().id;
     let at = c.attach("v", None).await.unwrap().attachment.unwrap();
     let opened = c.open("v", &at, 11).await.unwrap();

@@ -3,8 +3,6 @@
 use crate::common::*;
 use levee_proto::api::*;
 
-/// Nodes that send no heartbeats stay up, however slow the machine is.
-const PATIENT: [&str; 2] = ["--down-after", "3600"];
 const GIB: u64 = 1 << 30;
 const TIB: u64 = 1 << 40;
 
@@ -37,9 +35,7 @@ async fn metric(group: &Group, name: &str) -> Option<u64> {
 
 #[tokio::test]
 async fn no_more_is_promised_than_is_allowed() {
-    let group = Group::start(1, &PATIENT).await;
-    let c = group.client(0);
-    c.register(1, 11).await;
+    let (group, c, _) = one_node().await;
     c.register(2, 12).await;
     let info = capacity(&c).await;
     assert_eq!((info.capacity, info.provisioned, info.provisionable), (2 * TIB, 0, None));
@@ -70,9 +66,7 @@ async fn limits_outlive_the_members() {
     let mut group = Group::start(3, &PATIENT).await;
     let change = ChangeLimits { warn: Some(Limit::Percent(60)), full: Some(Limit::None), ..ChangeLimits::default() };
     let limits = patiently("setting limits", async || set(&group.client(1), change).await.ok()).await.limits;
-    group.members.iter_mut().for_each(Member::kill);
-    group.members.iter_mut().for_each(Member::start);
-    assert!(group.ready().await);
+    group.restart().await;
     let after = patiently("a leader", async || group.client(2).get::<CapacityInfo>("/v1/capacity").await.ok()).await;
     assert_eq!((after.limits, limits.warn_percent, limits.full_percent), (limits, Some(60), None));
 }

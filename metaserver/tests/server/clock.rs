@@ -38,7 +38,7 @@ async fn complete_tick(c: &Client, node: &Registered) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disputed_clock_is_reported_and_keeps_the_trash() {
-    let group = Group::start(1, &["--down-after", "3600"]).await;
+    let group = Group::start(1, &PATIENT).await;
     let (c, days) = (group.client(0), Arc::new(AtomicU64::new(20)));
     let disks = (1..=3).flat_map(|i| node(i, 11).disks).collect();
     let request = RegisterNode { admin_url: endpoint(days.clone()).await, disks, ..node(1, 11) };

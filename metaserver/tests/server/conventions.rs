@@ -3,13 +3,9 @@
 use crate::common::*;
 use serde_json::{Value, json};
 
-const PATIENT: [&str; 2] = ["--down-after", "3600"];
-
 #[tokio::test]
 async fn lists_have_items_and_times_are_text() {
-    let group = Group::start(1, &PATIENT).await;
-    let c = group.client(0);
-    c.register(1, 11).await;
+    let (_group, c, _) = one_node().await;
     let window: Value = c.post("/v1/maintenance", &json!({"seconds": 600})).await.unwrap();
     assert!(window["items"][0]["until"].as_str().is_some_and(|time| time.ends_with('Z')), "{window}");
     for list in ["volumes", "snapshots", "schedules", "nodes", "disks", "members", "events", "maintenance"] {
@@ -70,9 +66,7 @@ async fn a_wrong_field_is_named() {
 
 #[tokio::test]
 async fn a_patch_changes_only_the_labels_that_it_names() {
-    let group = Group::start(1, &PATIENT).await;
-    let c = group.client(0);
-    c.register(1, 11).await;
+    let (_group, c, _) = one_node().await;
     c.create("v", 1).await.unwrap();
     let patch = async |labels: Value| c.patch::<Value>("/v1/volumes/v", &json!({"labels": labels})).await;
     patch(json!({"a": "1", "b": "2", "c": "3"})).await.unwrap();
@@ -86,9 +80,7 @@ async fn a_patch_changes_only_the_labels_that_it_names() {
 
 #[tokio::test]
 async fn lists_are_filtered_by_labels() {
-    let group = Group::start(1, &PATIENT).await;
-    let c = group.client(0);
-    c.register(1, 11).await;
+    let (_group, c, _) = one_node().await;
     for (name, labels) in [("a", json!({"team": "db", "x": "1"})), ("b", json!({"team": "web"})), ("c", json!({}))] {
         let volume = json!({"name": name, "size": 4096, "copies": 1, "min_copies": 1, "options": {"labels": labels}});
         c.post::<Value>("/v1/volumes", &volume).await.unwrap();

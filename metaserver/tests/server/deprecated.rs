@@ -5,8 +5,6 @@ use crate::security::Secured;
 use levee_proto::api::*;
 use serde_json::{Value, json};
 
-const PATIENT: [&str; 2] = ["--down-after", "3600"];
-
 async fn as_script(client: &Client, path: &str) -> Value {
     let request = client.http.get(format!("{}{path}", client.url)).header("user-agent", "curl/8");
     request.send().await.unwrap().error_for_status().unwrap().json().await.unwrap()

@@ -5,9 +5,7 @@ use levee_proto::api::*;
 
 #[tokio::test]
 async fn detaching_waits_to_hear_whether_a_guest_is_connected() {
-    let group = Group::start(1, &["--down-after", "3600"]).await;
-    let c = group.client(0);
-    let node = c.register(1, 11).await.node;
+    let (_group, c, node) = one_node().await;
     for (name, connected) in [("used", true), ("unused", false)] {
         c.create(name, 1).await.unwrap();
         let attachment = c.attach(name, Some("n1")).await.unwrap().attachment.unwrap();

@@ -22,10 +22,7 @@ async fn start(c: &Client, number: u32, incarnation: u128, release: Release) -> 
     let software = (release == Release::Today).then(Software::current);
     let locks = if release == Release::First { vec![] } else { vec![format!("lock-{number}")] };
     let request = RegisterNode { software: software.clone(), locks: locks.clone(), ..node(number, incarnation) };
-    let registered = patiently("registering", async || match c.post::<Registered>("/v1/nodes", &request).await {
-        Err(problem) if problem.kind == ProblemKind::Unavailable => None,
-        result => Some(result),
-    });
+    let registered = insist("registering", async || c.post::<Registered>("/v1/nodes", &request).await);
     Ok(Daemon { id: registered.await?.node, beat: Heartbeat { software, locks, ..heartbeat(incarnation) } })
 }
 

@@ -103,8 +103,7 @@ fn nonsense() -> Vec<(&'static str, &'static str, Vec<u8>)> {
 async fn messages_that_make_no_sense_end_nobody_and_are_not_kept() {
     let mut group = Group::start(3, &[]).await;
     let c = group.client(0);
-    let request = node(1, 11);
-    patiently("registering", async || c.post::<Registered>("/v1/nodes", &request).await.ok()).await;
+    c.register_in_the_end().await;
     c.create_in_the_end("before", 1).await;
     for to in 0..3 {
         // One that lags has nothing yet that could be contradicted.
@@ -129,9 +128,7 @@ async fn messages_that_make_no_sense_end_nobody_and_are_not_kept() {
                 patiently("listing", async || group.client(to).get::<Page<VolumeInfo>>("/v1/volumes").await.ok());
             assert!(page.await.items.iter().any(|v| v.name == "before"), "member {to} {round}");
         }
-        group.members.iter_mut().for_each(Member::kill);
-        group.members.iter_mut().for_each(Member::start);
-        assert!(group.ready().await);
+        group.restart().await;
     }
     let base = std::fs::read_dir(group.base.path()).expect("the folder");
     let names: Vec<_> = base.map(|entry| entry.expect("an entry").file_name().into_string().expect("a name")).collect();

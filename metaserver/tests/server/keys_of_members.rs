@@ -31,11 +31,7 @@ async fn start(size: usize) -> Group {
 }
 
 async fn new_key(c: &Client, path: &str, provider: &str) -> Result<KeyInfo, Problem> {
-    patiently("a leader", async || match c.post(path, &json!({ "provider": provider })).await {
-        Err(problem) if problem.kind == ProblemKind::Unavailable => None,
-        result => Some(result),
-    })
-    .await
+    insist("a leader", async || c.post(path, &json!({ "provider": provider })).await).await
 }
 
 async fn key_condition(c: &Client, member: usize) -> Option<Condition> {

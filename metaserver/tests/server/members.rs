@@ -19,20 +19,6 @@ async fn voters(c: &Client, ids: &[u64]) -> Members {
     .await
 }
 
-/// Repeats a change of the group while it has no leader.
-async fn insist(what: &str, mut ask: impl AsyncFnMut() -> Result<Members, Problem>) -> Result<Members, Problem> {
-    patiently(what, async || match ask().await {
-        Err(p) if p.kind == ProblemKind::Unavailable => None,
-        answer => Some(answer),
-    })
-    .await
-}
-
-async fn register(c: &Client) {
-    let request = node(1, 11);
-    patiently("registering a node", async || c.post::<Registered>("/v1/nodes", &request).await.ok()).await;
-}
-
 /// Waits until every member has recorded the data directories of all. Only a metadata backup exposes them.
 async fn pinned(group: &Group) {
     for member in &group.members {
@@ -51,7 +37,7 @@ async fn pinned(group: &Group) {
 async fn a_new_member_is_taken_in_and_an_old_one_leaves() {
     let mut group = Group::start(3, &["--snapshot-every", "10"]).await;
     let c = group.client(0);
-    register(&c).await;
+    c.register_in_the_end().await;
     for i in 0..30 {
         c.create_in_the_end(&format!("v{i:02}"), 1).await;
     }
@@ -65,7 +51,7 @@ async fn a_new_member_is_taken_in_and_an_old_one_leaves() {
     let leaving = usize::try_from(now.leader).unwrap();
     let c = group.client(leaving % 3);
     // The answer may get lost with the leadership of who gives it.
-    let left = insist("leaving", async || c.delete_for(&format!("/v1/members/{leaving}")).await).await;
+    let left = insist("leaving", async || c.delete_for::<Members>(&format!("/v1/members/{leaving}")).await).await;
     assert!(left.is_ok() || left.is_err_and(|p| p.kind == ProblemKind::NotFound));
     let status = group.members[leaving - 1].ended().await;
     assert_eq!(status.code(), Some(1));
@@ -85,10 +71,10 @@ async fn a_new_member_is_taken_in_and_an_old_one_leaves() {
 
     // Two are left that answer: without one of them there is no majority.
     let at = |id: u64| format!("/v1/members/{id}");
-    let refused = insist("refusing", async || c.delete_for(&at(4)).await).await.unwrap_err();
+    let refused = insist("refusing", async || c.delete_for::<Members>(&at(4)).await).await.unwrap_err();
     assert!(refused.kind == ProblemKind::Conflict && refused.detail.contains("no quorum"), "{refused}");
-    insist("removing what is gone", async || c.delete_for(&at(gone as u64 + 1)).await).await.unwrap();
-    let unknown = insist("refusing", async || c.delete_for(&at(77)).await).await.unwrap_err();
+    insist("removing what is gone", async || c.delete_for::<Members>(&at(gone as u64 + 1)).await).await.unwrap();
+    let unknown = insist("refusing", async || c.delete_for::<Members>(&at(77)).await).await.unwrap_err();
     assert_eq!(unknown.kind, ProblemKind::NotFound);
 }
 
@@ -96,10 +82,10 @@ async fn a_new_member_is_taken_in_and_an_old_one_leaves() {
 async fn a_folder_of_a_member_that_was_removed_is_of_no_use_any_more() {
     let mut group = Group::start(3, &[]).await;
     let c = group.client(0);
-    register(&c).await;
+    c.register_in_the_end().await;
     let leaving = usize::try_from(voters(&c, &[1, 2, 3]).await.leader).unwrap();
     let c = group.client(leaving % 3);
-    let left = insist("leaving", async || c.delete_for(&format!("/v1/members/{leaving}")).await).await;
+    let left = insist("leaving", async || c.delete_for::<Members>(&format!("/v1/members/{leaving}")).await).await;
     assert!(left.is_ok() || left.is_err_and(|p| p.kind == ProblemKind::NotFound));
     group.members[leaving - 1].ended().await;
     group.members[leaving - 1].start();
@@ -111,7 +97,7 @@ async fn a_folder_of_a_member_that_was_removed_is_of_no_use_any_more() {
 async fn a_member_that_lost_its_folder_counts_for_nothing_until_it_is_replaced() {
     let mut group = Group::start(3, &["--snapshot-every", "10"]).await;
     let c = group.client(0);
-    register(&c).await;
+    c.register_in_the_end().await;
     pinned(&group).await;
     // Each in turn, so that the leader is among them, and the one that sets a new group up.
     for lost in 0..3 {
@@ -128,9 +114,9 @@ async fn a_member_that_lost_its_folder_counts_for_nothing_until_it_is_replaced()
         .await;
         assert!(trouble.contains(&format!("levee meta replace {id}")), "{trouble}");
         let replace = format!("/v1/members/{id}/replace");
-        insist("replacing", async || other.post(&replace, &ReplaceMember::default()).await).await.unwrap();
+        insist("replacing", async || other.post::<Members>(&replace, &ReplaceMember::default()).await).await.unwrap();
         voters(&other, &[1, 2, 3]).await;
-        let again = insist("refusing", async || other.post(&replace, &ReplaceMember::default()).await).await;
+        let again = insist("refusing", async || other.post::<Members>(&replace, &ReplaceMember::default()).await).await;
         assert!(again.unwrap_err().detail.contains("nothing to replace"));
     }
     // Whatever was answered is there, whoever has seen it.
@@ -144,7 +130,7 @@ async fn a_member_that_lost_its_folder_counts_for_nothing_until_it_is_replaced()
 async fn an_empty_member_does_not_bring_a_minority_to_a_majority() {
     let mut group = Group::start(3, &[]).await;
     let c = group.client(0);
-    register(&c).await;
+    c.register_in_the_end().await;
     pinned(&group).await;
     let leader = usize::try_from(members(&c).await.leader).unwrap() - 1;
     let (lost, gone) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -165,7 +151,7 @@ async fn an_empty_member_does_not_bring_a_minority_to_a_majority() {
 async fn a_member_that_moved_is_found() {
     let mut group = Group::start(3, &[]).await;
     let c = group.client(0);
-    register(&c).await;
+    c.register_in_the_end().await;
     pinned(&group).await;
     // A follower, then the leader, whose successor is that follower.
     let leader = members(&c).await.leader as usize - 1;
@@ -199,31 +185,23 @@ async fn a_member_that_moved_is_found() {
 async fn any_member_reads_what_was_answered_anywhere() {
     let group = Group::start(3, &[]).await;
     let clients: Vec<Client> = (0..3).map(|i| group.client(i)).collect();
-    register(&clients[0]).await;
+    clients[0].register_in_the_end().await;
     for i in 0..60 {
         let name = format!("v{i}");
         clients[i % 3].create_in_the_end(&name, 1).await;
         let path = format!("/v1/volumes/{name}/versions");
         for c in &clients {
-            let read = insist_read(c, &path).await;
+            let read = insist("reading", async || c.get::<VolumeVersions>(&path).await).await;
             assert!(read.is_ok(), "member {} does not show {name}: {read:?}", c.url);
         }
     }
-}
-
-async fn insist_read(c: &Client, path: &str) -> Result<VolumeVersions, Problem> {
-    patiently("reading", async || match c.get::<VolumeVersions>(path).await {
-        Err(p) if p.kind == ProblemKind::Unavailable => None,
-        answer => Some(answer),
-    })
-    .await
 }
 
 #[tokio::test]
 async fn a_leader_that_was_stopped_shows_nothing_old() {
     let group = Group::start(3, &[]).await;
     let c = group.client(0);
-    register(&c).await;
+    c.register_in_the_end().await;
     for round in 0..3 {
         let old = usize::try_from(members(&group.client(round)).await.leader).unwrap() - 1;
         group.members[old].signal(Signal::SIGSTOP);
@@ -232,7 +210,10 @@ async fn a_leader_that_was_stopped_shows_nothing_old() {
         group.client((old + 1) % 3).create_in_the_end(&name, 1).await;
         group.members[old].signal(Signal::SIGCONT);
         // The one that led believes for a moment that it still does.
-        let back = insist_read(&group.client(old), &format!("/v1/volumes/{name}/versions")).await;
+        let back = insist("reading", async || {
+            group.client(old).get::<VolumeVersions>(&format!("/v1/volumes/{name}/versions")).await
+        })
+        .await;
         assert!(back.is_ok(), "round {round}: {back:?}");
     }
 }

@@ -200,7 +200,7 @@ async fn a_token_learns_nothing_of_other_projects() {
 /// change of leader meets requests that compete for the last places.
 #[tokio::test]
 async fn a_quota_holds_while_the_leader_is_killed_ten_times() {
-    let mut group = Group::start(3, &["--down-after", "3600"]).await;
+    let mut group = Group::start(3, &PATIENT).await;
     let clients = [0, 1, 2].map(|i| group.client(i));
     clients[0].register(1, 11).await;
     post(&clients[0], "/v1/projects", json!({ "name": "p" })).await;

@@ -6,8 +6,6 @@ use levee_proto::*;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Nodes that send no heartbeats stay up, however slow the machine is.
-const PATIENT: [&str; 2] = ["--down-after", "3600"];
 /// Whoever is silent is given up soon.
 const HASTY: [&str; 4] = ["--down-after", "1", "--repair-after", "1"];
 

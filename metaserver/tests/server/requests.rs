@@ -5,8 +5,6 @@ use levee_proto::api::*;
 use reqwest::{RequestBuilder, Response};
 use serde_json::{Value, json};
 
-const PATIENT: [&str; 2] = ["--down-after", "3600"];
-
 fn create(c: &Client, name: &str, size: u64) -> RequestBuilder {
     c.http
         .post(format!("{}/v1/volumes", c.url))
@@ -28,7 +26,7 @@ async fn sent(request: RequestBuilder) -> (u16, Value) {
 async fn requests_have_ids_that_are_answered_and_logged_by_all() {
     let group = Group::start(3, &PATIENT).await;
     let clients: Vec<Client> = (0..3).map(|i| group.client(i)).collect();
-    patiently("registering a node", async || clients[0].post::<Registered>("/v1/nodes", &node(1, 11)).await.ok()).await;
+    clients[0].register_in_the_end().await;
     for (i, c) in clients.iter().enumerate() {
         let id = format!("from-test_{i}");
         let response = create(c, &format!("v{i}"), 4096).header(REQUEST_ID_HEADER, &id).send().await.unwrap();
@@ -46,9 +44,7 @@ async fn requests_have_ids_that_are_answered_and_logged_by_all() {
 
 #[tokio::test]
 async fn a_key_answers_what_was_answered() {
-    let group = Group::start(1, &PATIENT).await;
-    let c = group.client(0);
-    c.register(1, 11).await;
+    let (_group, c, _) = one_node().await;
     let keyed = |name: &str, size, key: &str| sent(create(&c, name, size).header(IDEMPOTENCY_HEADER, key));
     let first = keyed("v", 4096, "k1").await;
     assert_eq!(first.0, 201);
@@ -72,7 +68,7 @@ async fn a_key_answers_what_was_answered() {
 async fn keys_outlive_the_leader_and_restarts() {
     let mut group = Group::start(3, &["--snapshot-every", "5", "--down-after", "3600"]).await;
     let c = group.client(0);
-    patiently("registering a node", async || c.post::<Registered>("/v1/nodes", &node(1, 11)).await.ok()).await;
+    c.register_in_the_end().await;
     let attempt = |c: Client, key: &'static str| async move {
         patiently("a request with a key", async || {
             let answer = create(&c, key, 4096).header(IDEMPOTENCY_HEADER, key).send().await.ok()?;
@@ -96,9 +92,7 @@ async fn keys_outlive_the_leader_and_restarts() {
     for (key, answer) in &first {
         assert_eq!(attempt(survivor.clone(), key).await, *answer);
     }
-    group.members.iter_mut().for_each(Member::kill);
-    group.members.iter_mut().for_each(Member::start);
-    assert!(group.ready().await);
+    group.restart().await;
     for (key, answer) in &first {
         assert_eq!(attempt(group.client(1), key).await, *answer);
     }
@@ -106,9 +100,7 @@ async fn keys_outlive_the_leader_and_restarts() {
 
 #[tokio::test]
 async fn batches_answer_for_each_volume() {
-    let group = Group::start(1, &PATIENT).await;
-    let c = group.client(0);
-    c.register(1, 11).await;
+    let (_group, c, _) = one_node().await;
     let volume = |name: String| CreateVolume::new(name, 4096, 1, 1);
     let batch = |names: Vec<String>, atomic| CreateVolumes { volumes: names.into_iter().map(volume).collect(), atomic };
     let names: Vec<String> = (0..2500).map(|i| format!("v{i:04}")).collect();
@@ -137,9 +129,7 @@ async fn batches_answer_for_each_volume() {
 
 #[tokio::test]
 async fn a_volume_may_be_named_like_the_route_for_batches() {
-    let group = Group::start(1, &PATIENT).await;
-    let c = group.client(0);
-    c.register(1, 11).await;
+    let (_group, c, _) = one_node().await;
     let created = c.create("batch", 1).await.unwrap();
     assert_eq!(c.volume("batch").await.id, created.id);
     let changed: Value = c.patch("/v1/volumes/batch", &json!({ "labels": { "a": "b" } })).await.unwrap();

@@ -6,9 +6,7 @@ use serde_json::json;
 
 #[tokio::test]
 async fn a_swap_is_reported_and_the_last_backup_stays_with_its_volume() {
-    let group = Group::start(1, &["--down-after=3600"]).await;
-    let c = group.client(0);
-    c.register(1, 11).await;
+    let (group, c, _) = one_node().await;
     for name in ["vm", "new"] {
         c.create(name, 1).await.unwrap();
     }

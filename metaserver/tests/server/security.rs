@@ -30,7 +30,7 @@ pub struct Secured {
 impl Secured {
     pub async fn start() -> Secured {
         let founder = Founder::new().unwrap();
-        let group = Group::start_with(3, &["--down-after", "3600"], Some(&founder)).await;
+        let group = Group::start_with(3, &PATIENT, Some(&founder)).await;
         let leader = group.client(0).get::<Members>("/v1/members").await.unwrap().leader;
         Secured { founder, admin: group.client(leader as usize % 3), _group: group }
     }

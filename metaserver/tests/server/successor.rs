@@ -19,7 +19,7 @@ async fn register(c: &Client, request: &RegisterNode) -> Result<Registered, Prob
 
 /// A group that has heard of node `n1` just now, and does not forget that.
 async fn group_with_node(first: &RegisterNode) -> (Group, Registered) {
-    let group = Group::start(1, &["--down-after", "3600"]).await;
+    let group = Group::start(1, &PATIENT).await;
     let registered = register(&group.client(0), first).await.expect("the first one joins");
     (group, registered)
 }

@@ -4,8 +4,6 @@ use crate::common::*;
 use levee_proto::api::*;
 use levee_proto::*;
 
-/// Nodes that send no heartbeats stay up, however slow the machine is.
-const PATIENT: [&str; 2] = ["--down-after", "3600"];
 /// A wait that only a hang reaches.
 const LONG_MS: u64 = MAX_WAIT_MS;
 
@@ -65,9 +63,7 @@ async fn entries(group: &Group) -> u64 {
 
 #[tokio::test]
 async fn a_request_for_snapshots_waits_for_the_gateway() {
-    let group = Group::start(1, &PATIENT).await;
-    let c = group.client(0);
-    let node = c.register(1, 11).await.node;
+    let (_group, c, node) = one_node().await;
     let opened = served(&c, "v").await;
     let before = intent(&c, node).await;
 
@@ -89,9 +85,7 @@ async fn a_request_for_snapshots_waits_for_the_gateway() {
 
 #[tokio::test]
 async fn a_request_that_does_not_wait_says_that_they_are_pending() {
-    let group = Group::start(1, &PATIENT).await;
-    let c = group.client(0);
-    c.register(1, 11).await;
+    let (group, c, _) = one_node().await;
     let opened = served(&c, "v").await;
     c.create("w", 1).await.unwrap();
 
@@ -129,9 +123,7 @@ async fn a_request_that_does_not_wait_says_that_they_are_pending() {
 
 #[tokio::test]
 async fn a_detached_volume_is_opened_to_complete_its_snapshot_and_to_prune() {
-    let group = Group::start(1, &PATIENT).await;
-    let c = group.client(0);
-    let node = c.register(1, 11).await.node;
+    let (group, c, node) = one_node().await;
     served(&c, "v").await;
     c.detach("v").await.unwrap();
     assert_eq!(snapshot(&c, &["v@a"], 0).await.unwrap()[0].state, SnapshotState::Pending);
@@ -185,9 +177,7 @@ async fn put_in_order(c: &Client, node: NodeId, opened: &OpenedVolume) {
 
 #[tokio::test]
 async fn a_snapshot_is_attached_for_reading() {
-    let group = Group::start(1, &PATIENT).await;
-    let c = group.client(0);
-    let node = c.register(1, 11).await.node;
+    let (group, c, node) = one_node().await;
     let golden = served(&c, "golden").await;
     snapshot(&c, &["golden@s"], 0).await.unwrap();
     let early = c.attach("golden@s", None).await.unwrap_err();
@@ -221,9 +211,7 @@ async fn a_snapshot_is_attached_for_reading() {
 
 #[tokio::test]
 async fn a_family_of_clones_is_created_served_flattened_and_deleted() {
-    let group = Group::start(1, &PATIENT).await;
-    let c = group.client(0);
-    c.register(1, 11).await;
+    let (_group, c, _) = one_node().await;
     let golden = served(&c, "golden").await;
     snapshot(&c, &["golden@s"], 0).await.unwrap();
     let early = c.post::<CreatedClones>("/v1/clones", &clones("c", 9)).await.unwrap_err();
@@ -264,9 +252,7 @@ async fn a_family_of_clones_is_created_served_flattened_and_deleted() {
 /// The leader makes entries of its own at any time, such as events, so each count is repeated until none came between.
 #[tokio::test]
 async fn a_snapshot_is_attached_in_one_entry_and_cloned_5000_times_in_two() {
-    let group = Group::start(1, &PATIENT).await;
-    let c = group.client(0);
-    c.register(1, 11).await;
+    let (group, c, _) = one_node().await;
     let golden = served(&c, "golden").await;
     snapshot(&c, &["golden@s"], 0).await.unwrap();
     seal(&c, "golden", golden.epoch).await;
@@ -292,9 +278,7 @@ async fn a_snapshot_is_attached_in_one_entry_and_cloned_5000_times_in_two() {
 
 #[tokio::test]
 async fn a_group_that_is_given_up_is_said_to_be() {
-    let group = Group::start(1, &PATIENT).await;
-    let c = group.client(0);
-    c.register(1, 11).await;
+    let (_group, c, _) = one_node().await;
     let (v, w) = (served(&c, "v").await, served(&c, "w").await);
     let asked = tokio::spawn({
         let c = c.clone();

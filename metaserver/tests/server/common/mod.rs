@@ -21,6 +21,8 @@ use uuid::Uuid;
 
 /// Far beyond what is needed: only a hang reaches it, never a slow machine.
 const PATIENCE: Duration = Duration::from_secs(120);
+/// Nodes that send no heartbeats stay up, however slow the machine is.
+pub const PATIENT: [&str; 2] = ["--down-after", "3600"];
 
 pub fn metad(args: &[&str]) -> Command {
     let mut command = Command::new(levee_test_support::command::program("levee-metad").unwrap());
@@ -206,6 +208,13 @@ impl Group {
         true
     }
 
+    /// Kills all members, and starts them again.
+    pub async fn restart(&mut self) {
+        self.members.iter_mut().for_each(Member::kill);
+        self.members.iter_mut().for_each(Member::start);
+        assert!(self.ready().await);
+    }
+
     async fn healthy(&self, i: usize) -> bool {
         self.http.get(format!("{}/v1/cluster", self.members[i].url)).send().await.is_ok_and(|r| r.status() == 200)
     }
@@ -213,6 +222,14 @@ impl Group {
     pub fn client(&self, i: usize) -> Client {
         Client { url: self.members[i].url.clone(), http: self.http.clone() }
     }
+}
+
+/// A [`PATIENT`] member with the node `n1`, which runs as incarnation 11.
+pub async fn one_node() -> (Group, Client, NodeId) {
+    let group = Group::start(1, &PATIENT).await;
+    let client = group.client(0);
+    let node = client.register(1, 11).await.node;
+    (group, client, node)
 }
 
 /// A client of a secured group, with this token.
@@ -292,6 +309,11 @@ impl Client {
     pub async fn register(&self, i: u32, incarnation: u128) -> Registered {
         let request = node(i, incarnation);
         self.post("/v1/nodes", &request).await.expect("registered")
+    }
+
+    /// Registers `n1` as incarnation 11, and tries again while the group chooses a leader.
+    pub async fn register_in_the_end(&self) -> Registered {
+        patiently("registering a node", async || self.post("/v1/nodes", &node(1, 11)).await.ok()).await
     }
 
     pub async fn attach(&self, name: &str, node: Option<&str>) -> Result<VolumeInfo, Problem> {
@@ -379,4 +401,13 @@ pub async fn patiently<T>(what: &str, mut attempt: impl AsyncFnMut() -> Option<T
         assert!(Instant::now() < end, "{what} takes for ever");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
+}
+
+/// Repeats a request while the group has no leader.
+pub async fn insist<T>(what: &str, mut ask: impl AsyncFnMut() -> Result<T, Problem>) -> Result<T, Problem> {
+    patiently(what, async || match ask().await {
+        Err(p) if p.kind == ProblemKind::Unavailable => None,
+        answer => Some(answer),
+    })
+    .await
 }
