@@ -1,6 +1,6 @@
 //! A request on the fast path has no allocation of its own, in any daemon. Other requests have a bounded number.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, MIB};
 use levee_frontend::{Operation, Shape};
 use levee_harness::guest::{BLOCK, Guest, REQUEST};
 use std::time::Instant;
@@ -13,7 +13,6 @@ const EACH_SECOND: f64 = 8000.0;
 const FAST: u64 = 0;
 const GENERAL: u64 = 20;
 const FRAGMENTED: u64 = 64;
-const MIB: u64 = 1 << 20;
 /// The part of a volume that has data. After the small writes, neighbouring blocks lie apart on the disks.
 const WRITTEN: u64 = REQUESTS * BLOCK as u64;
 

@@ -1,6 +1,6 @@
 //! Backup commands that are interrupted, fail, or meet other commands.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, MIB};
 use crate::snapshots::{exported, with_guest};
 use levee_harness::command::Ran;
 use serde_json::{Value, json};
@@ -8,8 +8,6 @@ use std::fs;
 use std::io::Read;
 use std::process::{Child, Command, Stdio};
 use tempfile::TempDir;
-
-const MIB: u64 = 1 << 20;
 
 /// One node, a repository, and the volumes `a` and `b` with 1 MiB of data.
 struct Site {

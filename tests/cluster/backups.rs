@@ -1,11 +1,9 @@
 //! Snapshots that are kept outside of the cluster, and come back.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, MIB};
 use levee_harness::guest::{BLOCK, Guest};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
-
-const MIB: u64 = 1 << 20;
 
 /// What a volume holds.
 fn content(cluster: &Cluster, volume: &str, dir: &Path) -> Vec<u8> {

@@ -1,11 +1,9 @@
 //! Clones: many of one snapshot, clones of clones, what they share and what they do not, and what keeps their parents.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, MIB};
 use crate::snapshots::{exported, held, used, used_after_writing, with_guest};
 use levee_harness::guest::Guest;
 use serde_json::{Value, json};
-
-const MIB: u64 = 1 << 20;
 
 /// `parent`, but with these bytes in a range.
 fn changed(parent: &[u8], range: std::ops::Range<u64>, byte: u8) -> Vec<u8> {

@@ -14,6 +14,7 @@ use std::process::{Command, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+pub const MIB: u64 = 1 << 20;
 /// How long anything may take that is waited for. Only a test that fails waits so long.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_millis(50);
@@ -149,6 +150,39 @@ impl Cluster {
 
     pub fn volume(&self, name: &str) -> Value {
         self.ok(&["volume", "show", name])
+    }
+
+    /// What the volume's gateway reports; null if there is none.
+    pub fn report(&self, name: &str) -> Value {
+        self.volume(name)["attachment"]["report"].clone()
+    }
+
+    #[track_caller]
+    pub fn until_served(&self, name: &str) {
+        self.until("the volume is served", |c| (c.report(name)["state"] == "serving").then_some(()));
+    }
+
+    #[track_caller]
+    pub fn until_down(&self, node: &str) {
+        let is_down = |n: &Value| n["name"] == node && n["state"] == "down";
+        self.until("the node counts as down", |c| {
+            c.ok(&["node", "list"]).as_array()?.iter().any(is_down).then_some(())
+        });
+    }
+
+    pub fn disks(&self) -> Vec<Value> {
+        self.ok(&["disk", "list"]).as_array().unwrap().clone()
+    }
+
+    /// What `levee disk list` says about [`Cluster::disk`].
+    pub fn disk_of(&self, node: &str) -> Value {
+        let (path, disks) = (self.disk(node), self.disks());
+        let found = disks.iter().find(|disk| disk["path"].as_str() == path.to_str());
+        found.unwrap_or_else(|| panic!("no disk of {node} in {disks:?}")).clone()
+    }
+
+    pub fn log(&self, daemon: &str) -> String {
+        std::fs::read_to_string(self.dir.join(format!("log/{daemon}.log"))).unwrap()
     }
 
     /// What a verification of all copies says, whether they are equal or not.

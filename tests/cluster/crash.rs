@@ -32,8 +32,6 @@ fn a_cluster_that_lost_power_has_all_that_was_answered() {
     // And once more with nothing in flight; the volume is served again without being asked for.
     cluster.kill_all();
     cluster.up();
-    cluster.until("the volume is served again", |c| {
-        (c.volume("vol")["attachment"]["report"]["state"] == "serving").then_some(())
-    });
+    cluster.until_served("vol");
     cluster.verify_equal("vol");
 }

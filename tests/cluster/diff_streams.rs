@@ -1,13 +1,11 @@
 //! A volume that follows another by what `export-diff` writes.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, MIB};
 use crate::snapshots::{exported, held, with_guest};
 use std::fs::File;
 use std::io::Write;
 use std::path::Path;
 use std::process::Stdio;
-
-const MIB: u64 = 1 << 20;
 
 /// Writes a stream to a file.
 fn export(cluster: &Cluster, args: &[&str], to: &Path) {
@@ -162,7 +160,7 @@ fn a_transfer_ends_when_its_attachment_does_and_leaves_that_of_a_user() {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
     };
     let connected = |name: &str| {
-        let is_connected = |c: &Cluster| c.volume(name)["attachment"]["report"]["front_end"]["connected"] == true;
+        let is_connected = |c: &Cluster| c.report(name)["front_end"]["connected"] == true;
         cluster.until("the command connects", |c| is_connected(c).then_some(()));
     };
     // More than the command buffers, so it blocks until its output is read.

@@ -22,7 +22,7 @@ fn a_disk_grows_in_place() {
     cluster.create("vol", &["--size", "64M", "--copies", "1"]);
     let mut guest = Guest::connect(&cluster.attach("vol", "node-1"));
     guest.write(0, LEN);
-    let log = || std::fs::read_to_string(cluster.dir.join("log/node-1.log")).unwrap();
+    let log = || cluster.log("node-1");
     cluster.until("the disk is converted", |_| log().contains("to format version 3").then_some(()));
     guest.write(LEN, LEN);
 

@@ -1,7 +1,7 @@
 //! Encrypted volumes: what guests read, and what a stolen disk shows.
 
 use crate::clones::snapshot;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, MIB};
 use crate::snapshots::{exported, with_guest};
 use levee_harness::command::Ran;
 use levee_proto::BLOCK_SIZE;
@@ -10,7 +10,6 @@ use nix::unistd::{Whence, lseek};
 use std::collections::BTreeSet;
 use std::os::unix::fs::FileExt;
 
-const MIB: u64 = 1 << 20;
 /// Guests write this byte, and blocks that begin with the mark.
 const FILL: u8 = 0x5a;
 const MARK: &[u8] = b"A block:";

@@ -1,6 +1,6 @@
 //! Who is connected to a volume, and what is done to it meanwhile.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, MIB};
 use levee_harness::command::Ran;
 use levee_harness::guest::Guest;
 use serde_json::Value;
@@ -9,7 +9,6 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::process::Command;
 use std::time::Duration;
 
-const MIB: u64 = 1 << 20;
 const QEMU: &str = "qemu-system-x86_64";
 /// Parts of the reasons for which a gateway refuses a returning guest.
 const OTHER_WRITER: &str = "another user has written";
@@ -21,7 +20,7 @@ fn text(cluster: &Cluster, args: &[&str]) -> String {
 }
 
 fn front_end(cluster: &Cluster) -> Value {
-    cluster.volume("vol")["attachment"]["report"]["front_end"].clone()
+    cluster.report("vol")["front_end"].clone()
 }
 
 #[test]
@@ -87,7 +86,7 @@ fn a_guest_does_not_go_on_with_another_content() {
     let socket = cluster.attach("vol", "node-1");
     let why = assert_refused(&cluster, &mut guest, OTHER_CONTENT);
     assert!(why.contains("rolled back") && why.contains("restart the guest"), "{why}");
-    let log = std::fs::read_to_string(cluster.dir.join("log/node-1.log")).unwrap();
+    let log = cluster.log("node-1");
     assert!(log.contains("rolled back"), "the log does not say why");
     drop(guest);
     let mut guest = Guest::connect(&socket);

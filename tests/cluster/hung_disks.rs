@@ -1,6 +1,6 @@
 //! A disk that hangs delays no other disk, and neither keeps its daemon alive nor from starting.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, MIB};
 use levee_frontend::{Operation, Shape};
 use levee_harness::guest::Guest;
 use levee_harness::hanging::HangingDevice;
@@ -8,16 +8,11 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::Duration;
 
-const MIB: u64 = 1 << 20;
 const BLOCK: u64 = 4096;
 const LEN: u64 = 8 * MIB;
 
 fn device(directory: &Path) -> Option<HangingDevice> {
     HangingDevice::create(directory, 1 << 30).inspect_err(|e| eprintln!("skipped: no device can hang: {e:#}")).ok()
-}
-
-fn log(cluster: &Cluster) -> String {
-    std::fs::read_to_string(cluster.dir.join("log/node-1.log")).unwrap()
 }
 
 /// Node 1 has only the disk at `path`, and serves a volume whose blocks are scattered over it.
@@ -51,7 +46,7 @@ fn a_guest_continues_when_the_device_below_a_disk_file_hangs() {
     }
     guest.finish();
     guest.check(0, LEN);
-    assert!(!log(&cluster).contains("has made no progress"));
+    assert!(!cluster.log("node-1").contains("has made no progress"));
     guest.close();
 }
 
@@ -67,7 +62,7 @@ fn a_daemon_stops_and_starts_again_while_its_writes_hang() {
         cluster.ok(&["down", "node-1"].into_iter().chain(how).collect::<Vec<_>>());
         cluster.up();
         guest.check(0, 2 * LEN);
-        assert!(log(&cluster).contains("continuing without it"));
+        assert!(cluster.log("node-1").contains("continuing without it"));
         guest.close();
     }
 }
@@ -87,7 +82,7 @@ fn a_daemon_that_was_frozen_keeps_its_disk() {
     sleep(Duration::from_secs(2));
     drop(hang);
     guest.check(0, LEN);
-    assert!(!log(&cluster).contains("out of service"));
+    assert!(!cluster.log("node-1").contains("out of service"));
     guest.close();
 }
 

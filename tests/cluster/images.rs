@@ -1,6 +1,6 @@
 //! Disks in files: brought into a cluster and taken out of it again.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, MIB};
 use levee_harness::command::Ran;
 use levee_harness::guest::{Guest, REQUEST};
 use nix::sys::signal::{Signal, kill};
@@ -10,7 +10,6 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-const MIB: u64 = 1 << 20;
 /// Of the disk in the file: it ends within a block.
 const SIZE: u64 = 24 * MIB + 512;
 /// Where the file has data, in units of the guest's pattern.

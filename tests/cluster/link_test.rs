@@ -13,7 +13,7 @@ fn a_link_is_measured_beside_a_guest_and_a_failure_is_explained() {
     let figure = |name: &str| test[0]["tcp"][name].as_u64().unwrap();
     assert!((1..=figure("p99_ns")).contains(&figure("p50_ns")) && figure("bytes_per_second") > 0, "{test}");
     load.finish();
-    let log = std::fs::read_to_string(cluster.dir.join("log/node-1.log")).unwrap();
+    let log = cluster.log("node-1");
     assert!(!log.contains("lost the link"), "{log}");
 
     assert!(cluster.refused(&["node", "test-link", "node-1", "node-1"], 2).contains("two different nodes"));

@@ -1,14 +1,11 @@
 //! All meta directories are lost, and a metadata backup is older than the volumes' chunks.
 
-use crate::cluster::Cluster;
-use crate::repair::disk_of;
+use crate::cluster::{Cluster, MIB};
 use crate::snapshots::with_guest;
 use levee_harness::command::{Ran, program};
 use levee_harness::guest::Guest;
 use std::os::unix::fs::MetadataExt;
 use std::process::Command;
-
-const MIB: u64 = 1 << 20;
 
 /// Bytes that are written after the backup: `LEVEE_META_BACKUP_MIB`, at most 2048. The default fills a whole stripe.
 fn bytes_to_write() -> u64 {
@@ -166,7 +163,7 @@ fn a_slow_change_of_disks_delays_no_attach_after_a_recovery() {
     cluster.kill_all();
     recover(&cluster, &backup, &id);
 
-    let old = disk_of(&cluster, "node-1");
+    let old = cluster.disk_of("node-1");
     let path = old["path"].as_str().unwrap();
     cluster.ok(&["disk", "add", "node-1", &spare, "--format", "--size", "512M"]);
     cluster.ok(&["disk", "remove", &old["id"].to_string(), "--force"]);
@@ -181,7 +178,7 @@ fn a_slow_change_of_disks_delays_no_attach_after_a_recovery() {
     lock.lock().unwrap();
     let mut add = cluster.command(&["disk", "add", "node-1", path]);
     let add = std::thread::spawn(move || Ran::of(&mut add));
-    let log = || std::fs::read_to_string(cluster.dir.join("log/node-1.log")).unwrap();
+    let log = || cluster.log("node-1");
     let waits = format!("{path} is still in use");
     let is_waiting = |log: &str| log.split_once("was added").is_some_and(|(_, later)| later.contains(&waits));
     cluster.until("the node waits", |_| is_waiting(&log()).then_some(()));

@@ -1,11 +1,9 @@
 //! More copies of what many clones read.
 
 use crate::clones::snapshot;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, MIB};
 use crate::snapshots::{exported, used, used_after_writing, with_guest};
 use serde_json::json;
-
-const MIB: u64 = 1 << 20;
 
 #[test]
 fn many_clones_have_more_copies_to_read_and_give_them_back() {

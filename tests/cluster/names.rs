@@ -1,13 +1,12 @@
 //! Names that lead astray: two daemons with the name of one node, and disks that have exchanged their paths.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, MIB};
 use levee_harness::command::built;
 use levee_harness::guest::Guest;
 use serde_json::Value;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-const MIB: u64 = 1 << 20;
 const LEN: u64 = 2 * MIB;
 
 /// Starts a daemon from a copied configuration, on other ports and in another folder; what it says when it has ended.
@@ -22,7 +21,7 @@ fn second_daemon(cluster: &Cluster, name: &str, dir: &Path) -> Output {
 
 fn wait_until_whole(cluster: &Cluster) {
     cluster.until("all copies are there", |c| {
-        let report = c.volume("vol")["attachment"]["report"].clone();
+        let report = c.report("vol");
         (report["state"] == "serving" && report["degraded_chunks"] == 0).then_some(())
     });
 }
@@ -78,6 +77,6 @@ fn disks_that_have_exchanged_their_paths_are_who_they_were() {
     guest.check(0, 5 * LEN);
     guest.close();
     cluster.verify_equal("vol");
-    let disks = cluster.ok(&["disk", "list"]);
-    assert!(disks.as_array().unwrap().iter().all(|disk| disk["state"] == "in-service"), "{disks}");
+    let disks = cluster.disks();
+    assert!(disks.iter().all(|disk| disk["state"] == "in-service"), "{disks:?}");
 }

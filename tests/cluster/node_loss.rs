@@ -1,23 +1,14 @@
 //! A node that dies: replicas are missing, or the gateway is.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, MIB};
 use levee_harness::guest::Guest;
-use serde_json::Value;
 
-const MIB: u64 = 1 << 20;
 const LEN: u64 = 2 * MIB;
 /// In chunks that are allocated when the volume's first two groups are not enough any more.
 const FAR: u64 = 512 * MIB;
 
-fn wait_until_down(cluster: &Cluster, node: &str) {
-    cluster.until("the node counts as down", |c| {
-        let is_down = |n: &Value| n["name"] == node && n["state"] == "down";
-        c.ok(&["node", "list"]).as_array().unwrap().iter().any(is_down).then_some(())
-    });
-}
-
 fn degraded(cluster: &Cluster) -> u64 {
-    cluster.volume("vol")["attachment"]["report"]["degraded_chunks"].as_u64().unwrap_or(u64::MAX)
+    cluster.report("vol")["degraded_chunks"].as_u64().unwrap_or(u64::MAX)
 }
 
 #[test]
@@ -29,7 +20,7 @@ fn a_volume_grows_without_a_node_and_moves_off_a_dead_one() {
 
     // Three copies need three nodes, but a write needs only two of them, also where nothing was written yet.
     cluster.kill("node-3");
-    wait_until_down(&cluster, "node-3");
+    cluster.until_down("node-3");
     guest.write(MIB, LEN);
     guest.write(FAR, LEN);
     guest.check(FAR, LEN);

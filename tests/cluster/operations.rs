@@ -1,27 +1,12 @@
 //! What operators do to nodes and disks while guests go on: empty, remove, add, replace them, move copies about.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, MIB};
 use levee_harness::guest::{Guest, Load};
-use serde_json::Value;
 use std::path::Path;
-
-const MIB: u64 = 1 << 20;
-
-fn disks(cluster: &Cluster) -> Vec<Value> {
-    cluster.ok(&["disk", "list"]).as_array().unwrap().clone()
-}
-
-fn disk_of(cluster: &Cluster, node: &str) -> Value {
-    let path = cluster.disk(node);
-    disks(cluster)
-        .into_iter()
-        .find(|d| d["path"].as_str() == path.to_str())
-        .unwrap_or_else(|| panic!("no disk of {node}"))
-}
 
 /// How far the fullest disk is above the mean, percent, by what daemons report.
 fn excess(cluster: &Cluster) -> f64 {
-    let used: Vec<f64> = disks(cluster).iter().map(|d| d["used"].as_f64().unwrap()).collect();
+    let used: Vec<f64> = cluster.disks().iter().map(|d| d["used"].as_f64().unwrap()).collect();
     let mean = used.iter().sum::<f64>() / used.len() as f64;
     used.iter().fold(0.0_f64, |most, used| most.max(*used)) / mean * 100.0 - 100.0
 }
@@ -32,7 +17,7 @@ fn until_whole(cluster: &Cluster, volume: &str) {
 }
 
 fn is_whole(cluster: &Cluster, volume: &str) -> bool {
-    cluster.volume(volume)["attachment"]["report"]["degraded_chunks"] == 0
+    cluster.report(volume)["degraded_chunks"] == 0
 }
 
 #[test]
@@ -50,14 +35,14 @@ fn a_node_is_emptied_removed_and_another_takes_its_share() {
     // The dry run finds no place for some copies, and fails, while another node counts as slow.
     let dry_run = ["node", "drain", "node-3", "--dry-run"];
     let plan = cluster.until("a place for every copy", |c| c.try_ok(&dry_run, "add disks or nodes first"));
-    let copies = disk_of(&cluster, "node-3")["replicas"].as_u64().unwrap();
+    let copies = cluster.disk_of("node-3")["replicas"].as_u64().unwrap();
     assert!(copies > 0 && plan["copies"] == copies && plan["homeless"] == 0, "{plan}");
-    assert_eq!(disk_of(&cluster, "node-3")["state"], "in-service", "only a forecast");
+    assert_eq!(cluster.disk_of("node-3")["state"], "in-service", "only a forecast");
     let line = cluster.refused(&["node", "remove", "node-3"], 1);
     assert!(line.contains("levee node drain node-3"), "{line}");
 
     cluster.ok(&["node", "drain", "node-3", "--wait", "--timeout", "5m"]);
-    assert_eq!(disk_of(&cluster, "node-3")["replicas"], 0);
+    assert_eq!(cluster.disk_of("node-3")["replicas"], 0);
     load.progress(200);
     cluster.ok(&["node", "remove", "node-3"]);
     assert_eq!(cluster.ok(&["node", "list"]).as_array().unwrap().len(), 3);
@@ -78,15 +63,15 @@ fn copies_follow_a_migrated_volume_under_load() {
     let mut guest = Guest::connect(&cluster.attach("vol", "node-1"));
     (1..8).for_each(|i| guest.write(i * 64 * MIB, 4 * MIB));
     guest.close();
-    assert!(disk_of(&cluster, "node-4")["replicas"].as_u64() < Some(8));
+    assert!(cluster.disk_of("node-4")["replicas"].as_u64() < Some(8));
 
     cluster.ok(&["volume", "migrate", "vol", "--to", "node-4"]);
     cluster.ok(&["volume", "migrate", "vol", "--finish"]);
     let socket = cluster.attach("vol", "node-4");
     let load = Load::start(&socket, 64 * MIB, 5, None);
     cluster.until("each chunk having one of two copies on the new node", |c| {
-        let all: u64 = disks(c).iter().map(|disk| disk["replicas"].as_u64().unwrap()).sum();
-        (disk_of(c, "node-4")["replicas"] == 8 && all == 16).then_some(())
+        let all: u64 = c.disks().iter().map(|disk| disk["replicas"].as_u64().unwrap()).sum();
+        (c.disk_of("node-4")["replicas"] == 8 && all == 16).then_some(())
     });
     load.progress(200);
     load.finish();
@@ -112,7 +97,7 @@ fn a_new_disk_takes_its_share_and_an_old_one_is_replaced() {
         let added = cluster.ok(&["disk", "add", node, shown(&path), "--format", "--size", "2G"]);
         assert_eq!((added["state"].as_str(), added["replicas"].as_u64()), (Some("in-service"), Some(0)), "{added}");
     }
-    cluster.until("all disks being reported", |c| disks(c).iter().all(|d| d["used"].is_u64()).then_some(()));
+    cluster.until("all disks being reported", |c| c.disks().iter().all(|d| d["used"].is_u64()).then_some(()));
     let plan = cluster.ok(&["rebalance", "plan", "--tolerance", "10"]);
     let moves = plan["count"].as_u64().unwrap();
     assert!(moves > 0 && plan["imbalance_after"].as_u64() < plan["imbalance_before"].as_u64(), "{plan}");
@@ -125,7 +110,7 @@ fn a_new_disk_takes_its_share_and_an_old_one_is_replaced() {
 
     // One of them is replaced by a third. (The first ones are named on the daemons' command lines.)
     let second = cluster.disk("node-2").with_file_name("second");
-    let all = disks(&cluster);
+    let all = cluster.disks();
     let old = all.iter().find(|d| d["path"].as_str() == second.to_str()).expect("it was added")["id"].clone();
     let third = cluster.disk("node-2").with_file_name("third");
     let new = cluster.ok(&[
@@ -139,7 +124,7 @@ fn a_new_disk_takes_its_share_and_an_old_one_is_replaced() {
         "--timeout",
         "5m",
     ]);
-    assert!(disks(&cluster).iter().all(|d| d["id"] != old), "it has left");
+    assert!(cluster.disks().iter().all(|d| d["id"] != old), "it has left");
     assert!(new["path"].as_str() == third.to_str(), "{new}");
     until_whole(&cluster, "vol");
     guest.check(0, 12 * MIB);
@@ -150,7 +135,7 @@ fn a_new_disk_takes_its_share_and_an_old_one_is_replaced() {
     cluster.kill("node-2");
     cluster.ok(&["up", "--detach", "node-2"]);
     cluster.until("node-2 serves its disks again", |c| {
-        let up = disks(c).iter().all(|d| d["state"] == "in-service" && d["reason"].is_null());
+        let up = c.disks().iter().all(|d| d["state"] == "in-service" && d["reason"].is_null());
         (up && is_whole(c, "vol")).then_some(())
     });
     cluster.verify_equal("vol");
@@ -159,7 +144,7 @@ fn a_new_disk_takes_its_share_and_an_old_one_is_replaced() {
 #[test]
 fn a_disk_that_was_removed_meanwhile_does_not_stop_its_daemon() {
     let cluster = Cluster::start(&["--nodes", "1", "--disk-size", "1G"]);
-    let first = disk_of(&cluster, "node-1")["id"].to_string();
+    let first = cluster.disk_of("node-1")["id"].to_string();
     let path = cluster.disk("node-1").with_file_name("second");
     cluster.ok(&["disk", "add", "node-1", shown(&path), "--format", "--size", "1G"]);
     cluster.kill("node-1");
@@ -167,7 +152,7 @@ fn a_disk_that_was_removed_meanwhile_does_not_stop_its_daemon() {
     // It is named on the daemon's command line.
     cluster.ok(&["up", "--detach", "node-1"]);
     cluster.until("the other disk being served", |c| {
-        let all = disks(c);
+        let all = c.disks();
         (all.len() == 1 && all[0]["path"].as_str() == path.to_str() && all[0]["reason"].is_null()).then_some(())
     });
     cluster.create("vol", &["--size", "64M", "--copies", "1", "--min-copies", "1"]);
@@ -201,7 +186,7 @@ fn a_rebalance_is_cancelled_and_goes_on_under_another_leader() {
     (0..16).for_each(|i| guest.write(i * 64 * MIB, 4 * MIB));
     let path = cluster.disk("node-1").with_file_name("second");
     cluster.ok(&["disk", "add", "node-1", shown(&path), "--format", "--size", "2G"]);
-    cluster.until("all disks being reported", |c| disks(c).iter().all(|d| d["used"].is_u64()).then_some(()));
+    cluster.until("all disks being reported", |c| c.disks().iter().all(|d| d["used"].is_u64()).then_some(()));
 
     // While node-1 counts as slow, the plan omits its new disk. An empty plan starts nothing.
     let begun =
@@ -235,22 +220,19 @@ fn nothing_is_repaired_during_maintenance() {
     let mut guest = Guest::connect(&cluster.attach("vol", "node-1"));
     guest.write(0, 8 * MIB);
     let others = ["node-2", "node-3", "node-4"];
-    let away = others.into_iter().find(|node| disk_of(&cluster, node)["replicas"] != 0).unwrap();
+    let away = others.into_iter().find(|node| cluster.disk_of(node)["replicas"] != 0).unwrap();
     cluster.ok(&["maintenance", "start", "--for", "1h", "--node", away, "--reason", "a test"]);
     cluster.kill(away);
-    cluster.until("the node being down", |c| {
-        let nodes = c.ok(&["node", "list"]);
-        nodes.as_array().unwrap().iter().any(|n| n["name"] == away && n["state"] == "down").then_some(())
-    });
+    cluster.until_down(away);
     // The control node fails later, so without maintenance its disk would be declared dead second.
     cluster.kill("node-5");
-    cluster.until("the loss of the control node", |c| (disk_of(c, "node-5")["state"] == "dead").then_some(()));
-    assert_eq!(disk_of(&cluster, away)["state"], "in-service");
+    cluster.until("the loss of the control node", |c| (c.disk_of("node-5")["state"] == "dead").then_some(()));
+    assert_eq!(cluster.disk_of(away)["state"], "in-service");
     let doctor = cluster.doctor().json();
     assert!(doctor["notes"].to_string().contains("maintenance"), "{doctor}");
     cluster.ok(&["maintenance", "stop", "--node", away]);
     cluster.until("its copies being made anew", |c| {
-        (disk_of(c, away)["state"] == "dead" && disk_of(c, away)["replicas"] == 0).then_some(())
+        (c.disk_of(away)["state"] == "dead" && c.disk_of(away)["replicas"] == 0).then_some(())
     });
     guest.check(0, 8 * MIB);
     guest.close();

@@ -1,11 +1,10 @@
 //! Cold policies and packs: refusals, snapshots and backups across a packing, lost nodes, and detached volumes.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, MIB};
 use crate::snapshots::{exported, held, with_guest};
 use levee_harness::guest::Guest;
 use serde_json::{Value, json};
 
-const MIB: u64 = 1 << 20;
 /// Four chunks with 5 MiB each; a chunk with less than 4 MiB is not packed.
 const LEN: u64 = 20 * MIB;
 
@@ -21,7 +20,7 @@ fn cold(cluster: &Cluster) -> Value {
 }
 
 fn pack_report(cluster: &Cluster) -> Value {
-    cluster.volume("vol")["attachment"]["report"]["packs"].clone()
+    cluster.report("vol")["packs"].clone()
 }
 
 #[test]
@@ -124,7 +123,7 @@ fn packs_are_read_without_two_nodes_and_become_whole_again() {
         let emptied = disks.as_array().unwrap().iter().filter(|disk| disk["state"] == "dead" && disk["replicas"] == 0);
         (emptied.count() == 2).then_some(())
     });
-    cluster.until("whole chunks", |c| (c.volume("vol")["attachment"]["report"]["degraded_chunks"] == 0).then_some(()));
+    cluster.until("whole chunks", |c| (c.report("vol")["degraded_chunks"] == 0).then_some(()));
     cluster.verify_equal("vol");
 
     // Every pack has a fragment on each remaining node, so these reads need the rebuilt ones.
@@ -160,8 +159,7 @@ fn a_clone_reads_its_packed_parent_without_a_meta_server() {
     cluster.ok(&["volume", "cold", "vol", "--code", "2+2"]);
     cluster.ok(&["volume", "pack", "vol", "--wait"]);
     cluster.until("the old copies are deleted", |cluster| {
-        let disks = cluster.ok(&["disk", "list"]);
-        let placed: u64 = disks.as_array()?.iter().filter_map(|disk| disk["replicas"].as_u64()).sum();
+        let placed: u64 = cluster.disks().iter().filter_map(|disk| disk["replicas"].as_u64()).sum();
         // Four chunks with four fragments and three copies each.
         (placed == 4 * 7).then_some(())
     });

@@ -1,10 +1,8 @@
 //! I/O limits reach a volume that is in use. `levee-bench qos` measures how exact they are.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, MIB};
 use levee_harness::guest::Guest;
 use std::time::{Duration, Instant};
-
-const MIB: u64 = 1 << 20;
 
 /// Waits until the node enforces a limit on bandwidth of which `holds` is true.
 fn until_limit(cluster: &Cluster, node: &str, volume: &str, holds: impl Fn(Option<u64>) -> bool) {

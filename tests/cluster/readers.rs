@@ -1,12 +1,11 @@
 //! Snapshots that are attached for reading.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, MIB};
 use crate::snapshots::{exported, used, used_after_writing};
 use levee_frontend::Operation;
 use levee_harness::guest::Guest;
 use serde_json::{Value, json};
 
-const MIB: u64 = 1 << 20;
 const SIZE: u64 = 64 * MIB;
 const COPIES: u64 = 3;
 const IO_ERROR: u8 = 1;
@@ -33,9 +32,8 @@ fn assert_refuses_changes(reader: &mut Guest) {
 /// Deletes the snapshot, and waits until the space of what only it had comes back.
 fn delete_snapshot(cluster: &Cluster) {
     cluster.until("all copies being counted", |c| {
-        let is_whole = c.volume("vol")["attachment"]["report"]["degraded_chunks"] == 0;
-        let disks = c.ok(&["disk", "list"]);
-        (is_whole && disks.as_array().unwrap().iter().all(|d| d["used"].is_u64())).then_some(())
+        let is_whole = c.report("vol")["degraded_chunks"] == 0;
+        (is_whole && c.disks().iter().all(|d| d["used"].is_u64())).then_some(())
     });
     // The data of the snapshot, and what was written after it.
     let before = used_after_writing(cluster, (4 + 6) * MIB + 512);

@@ -2,7 +2,6 @@
 
 use crate::bit_rot::flip_bits;
 use crate::cluster::Cluster;
-use crate::repair::disk_of;
 use crate::snapshots::with_guest;
 use levee_harness::guest::{Guest, REQUEST};
 
@@ -44,7 +43,7 @@ fn a_detached_volume_catches_up_before_all_is_well() {
     // The report of node-3 may lag. With the other nodes gone, it can only show what the disk had by now.
     cluster.kill("node-1");
     cluster.kill("node-2");
-    cluster.until("the third copy", |c| (disk_of(c, "node-3")["used"].as_u64().unwrap() >= LEN).then_some(()));
+    cluster.until("the third copy", |c| (c.disk_of("node-3")["used"].as_u64().unwrap() >= LEN).then_some(()));
 }
 
 #[test]
@@ -53,7 +52,7 @@ fn a_removed_disk_is_replaced_at_its_path_when_its_copies_have_no_other_place() 
     with_guest(&cluster, "vol", "node-1", |guest| guest.write(0, LEN));
     for (node, is_swapped) in [("node-1", false), ("node-2", true), ("node-3", false)] {
         until_well(&cluster);
-        let old = disk_of(&cluster, node);
+        let old = cluster.disk_of(node);
         let path = old["path"].as_str().unwrap();
         let add = |options: &[&'static str]| [&["disk", "add", node, path], options].concat();
         let check_refusal = || assert!(cluster.refused(&add(&["--format", "--force"]), 1).contains("remove it first"));
@@ -69,7 +68,7 @@ fn a_removed_disk_is_replaced_at_its_path_when_its_copies_have_no_other_place() 
             std::fs::remove_file(path).unwrap();
         }
         cluster.ok(&add(if is_swapped { &["--format", "--size", "512M"] } else { &["--format", "--force"] }));
-        cluster.until("the old disk has left", |c| (disk_of(c, node)["id"] != old["id"]).then_some(()));
+        cluster.until("the old disk has left", |c| (c.disk_of(node)["id"] != old["id"]).then_some(()));
     }
     until_well(&cluster);
     cluster.verify_equal("vol");
@@ -80,7 +79,7 @@ fn a_removed_disk_is_replaced_at_its_path_when_its_copies_have_no_other_place() 
 fn a_removed_disk_is_still_served_after_its_replacement_was_refused() {
     let cluster = start(&[]);
     with_guest(&cluster, "vol", "node-1", |guest| guest.write(0, LEN));
-    let old = disk_of(&cluster, "node-1");
+    let old = cluster.disk_of("node-1");
     let (id, path) = (old["id"].to_string(), old["path"].as_str().unwrap());
     cluster.ok(&["disk", "remove", &id, "--force"]);
     let link = format!("{path}.link");
@@ -100,7 +99,7 @@ fn the_only_disk_of_a_node_is_replaced_at_its_path_after_its_copies_have_moved()
     cluster.ok(&["volume", "set", "vol", "--copies", "2"]);
     with_guest(&cluster, "vol", "node-1", |guest| guest.write(0, LEN));
     until_well(&cluster);
-    let old = disk_of(&cluster, "node-1");
+    let old = cluster.disk_of("node-1");
     assert_ne!(old["replicas"], 0);
     let path = old["path"].as_str().unwrap();
     cluster.ok(&["disk", "remove", &old["id"].to_string(), "--force"]);
@@ -123,7 +122,7 @@ fn the_repair_of_a_detached_volume_reports_the_block_that_it_cannot_read() {
 fn lose_a_block_until_its_node_returns(is_attached: bool) {
     let cluster = start(&["--repair-after", "5"]);
     cluster.ok(&["volume", "set", "vol", "--copies", "2"]);
-    let spare = disk_of(&cluster, "node-3")["id"].to_string();
+    let spare = cluster.disk_of("node-3")["id"].to_string();
     cluster.ok(&["disk", "drain", &spare]);
     let mut guest = Guest::connect(&cluster.attach("vol", "node-1"));
     fill(&cluster, &mut guest);
@@ -137,13 +136,13 @@ fn lose_a_block_until_its_node_returns(is_attached: bool) {
     until_said(&cluster, "of node-2 may still have it");
     cluster.detach("vol");
     cluster.until("the record", |c| (c.volume("vol")["redundancy"]["lost"] == true).then_some(()));
-    let old = disk_of(&cluster, "node-2")["id"].to_string();
+    let old = cluster.disk_of("node-2")["id"].to_string();
     assert!(cluster.refused(&["disk", "remove", &old], 1).contains("--force"));
 
     cluster.up();
     until_well(&cluster);
     cluster.verify_equal("vol");
-    cluster.until("the old copy is released", |c| (disk_of(c, "node-2")["replicas"] == 0).then_some(()));
+    cluster.until("the old copy is released", |c| (c.disk_of("node-2")["replicas"] == 0).then_some(()));
 }
 
 #[test]

@@ -1,27 +1,18 @@
 //! Copies that are lost for good are made anew elsewhere, and disks are emptied, while guests go on.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, MIB};
 use levee_harness::guest::Guest;
-use serde_json::Value;
 
-const MIB: u64 = 1 << 20;
 const LEN: u64 = 8 * MIB;
 
-pub fn disk_of(cluster: &Cluster, node: &str) -> Value {
-    let path = cluster.disk(node);
-    let disks = cluster.ok(&["disk", "list"]);
-    let found = disks.as_array().unwrap().iter().find(|d| d["path"].as_str() == path.to_str());
-    found.unwrap_or_else(|| panic!("no disk of {node} in {disks}")).clone()
-}
-
 fn copies_on(cluster: &Cluster, node: &str) -> u64 {
-    disk_of(cluster, node)["replicas"].as_u64().unwrap()
+    cluster.disk_of(node)["replicas"].as_u64().unwrap()
 }
 
 /// The disk is as told and nothing is on it any more, and every chunk has all its copies.
 fn wait_until_whole(cluster: &Cluster, node: &str, state: &str) {
     cluster.until("everything on the disk is elsewhere", |c| {
-        let empty = disk_of(c, node)["state"] == state && copies_on(c, node) == 0;
+        let empty = c.disk_of(node)["state"] == state && copies_on(c, node) == 0;
         let attachment = &c.volume("vol")["attachment"];
         let whole = attachment.is_null() || attachment["report"]["degraded_chunks"] == 0;
         (empty && whole).then_some(())
@@ -54,8 +45,8 @@ fn copies_of_a_lost_node_are_made_anew() {
     guest.write(LEN, LEN);
     cluster.up();
     cluster.until("the disks are in service again, and all copies there", |c| {
-        let back = others.into_iter().all(|node| disk_of(c, node)["state"] == "in-service");
-        (back && c.volume("vol")["attachment"]["report"]["degraded_chunks"] == 0).then_some(())
+        let back = others.into_iter().all(|node| c.disk_of(node)["state"] == "in-service");
+        (back && c.report("vol")["degraded_chunks"] == 0).then_some(())
     });
     cluster.verify_equal("vol");
     guest.check(0, 2 * LEN);
@@ -69,7 +60,7 @@ fn a_disk_is_drained_under_load_and_while_nobody_uses_the_volume() {
     let mut guest = Guest::connect(&cluster.attach("vol", "node-1"));
     guest.write(0, LEN);
     let drain = |node: &str, command: &str| {
-        let id = disk_of(&cluster, node)["id"].to_string();
+        let id = cluster.disk_of(node)["id"].to_string();
         cluster.ok(&["disk", command, &id, "--reason", "a test"]);
     };
     drain("node-1", "drain");

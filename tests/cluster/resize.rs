@@ -1,9 +1,7 @@
 //! A volume that is made larger while a guest uses it.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, MIB};
 use levee_harness::guest::Guest;
-
-const MIB: u64 = 1 << 20;
 
 #[test]
 fn a_volume_grows_under_its_guest() {

@@ -6,10 +6,6 @@ use levee_harness::guest::Guest;
 const LEN: u64 = 96 << 20;
 const EARLY: &str = "volumes are served from other nodes";
 
-fn log(cluster: &Cluster, node: &str) -> String {
-    std::fs::read_to_string(cluster.dir.join(format!("log/{node}.log"))).unwrap()
-}
-
 fn with_long_logs() -> (Cluster, Guest) {
     let cluster = Cluster::start(&["--disk-size", "16G", "--disks-per-node", "2", "--cores", "2"]);
     cluster.create("v", &["--size", "1G"]);
@@ -26,8 +22,8 @@ fn a_node_joins_before_its_disks_are_open() {
     cluster.up();
     guest.write(512 << 20, 8 << 20);
     guest.check(0, LEN);
-    assert_eq!(log(&cluster, "node-1").matches(" is open\n").count(), 2);
-    assert!(log(&cluster, "node-1").contains(EARLY));
+    assert_eq!(cluster.log("node-1").matches(" is open\n").count(), 2);
+    assert!(cluster.log("node-1").contains(EARLY));
     cluster.verify_equal("v");
     cluster.kill("node-2");
     guest.check(512 << 20, 8 << 20);
@@ -41,7 +37,7 @@ fn a_node_does_not_join_a_restarted_meta_server_before_its_disks_are_open() {
     cluster.ok(&["up", "--detach", "meta-1", "node-2"]);
     cluster.up();
     guest.check(0, LEN);
-    assert!(["node-1", "node-2", "node-3"].iter().all(|node| !log(&cluster, node).contains(EARLY)));
+    assert!(["node-1", "node-2", "node-3"].iter().all(|node| !cluster.log(node).contains(EARLY)));
     cluster.verify_equal("v");
     guest.close();
 }

@@ -1,12 +1,10 @@
 //! Volumes that come back from a single copy.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, MIB};
 use levee_harness::guest::{BLOCK, Guest};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::process::Stdio;
-
-const MIB: u64 = 1 << 20;
 
 fn write_and_detach(cluster: &Cluster, offsets: &[u64]) {
     let mut guest = Guest::connect(&cluster.attach("vol", "node-1"));
@@ -69,7 +67,7 @@ fn a_volume_comes_back_from_one_of_three_copies_and_regains_the_others() {
     guest.write(2 * MIB, MIB);
     guest.close();
     cluster.until("all copies are there again", |c| {
-        let report = &c.volume("vol")["attachment"]["report"];
+        let report = &c.report("vol");
         (report["degraded_chunks"] == 0 && report["leaving_replicas"] == 0).then_some(())
     });
     cluster.verify_equal("vol");

@@ -1,14 +1,12 @@
 //! Securing an open cluster, rotating its authority and revoking credentials, all while a guest writes.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, MIB};
 use crate::snapshots::with_guest;
 use levee_harness::command::{Ran, built, levee};
 use levee_harness::guest::{Guest, Load};
 use serde_json::{Value, json};
 use std::os::unix::fs::MetadataExt;
 use std::process::{Command, Stdio};
-
-const MIB: u64 = 1 << 20;
 
 /// A command of somebody who knows only the cluster's address, and has a login of their own.
 fn remote(cluster: &Cluster, args: &[&str]) -> Ran {

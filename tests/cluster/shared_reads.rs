@@ -1,12 +1,11 @@
 //! Many clones of one snapshot on one host, read at once.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, MIB};
 use levee_harness::guest::{BLOCK, Guest};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Instant;
 
-const MIB: u64 = 1 << 20;
 /// On both of a node's cores.
 const CLONES: usize = 16;
 /// What the snapshot has, from the beginning.

@@ -1,11 +1,9 @@
 //! A lost site is rebuilt from its backups.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, MIB};
 use levee_harness::guest::Guest;
 use serde_json::{Value, json};
 use std::path::Path;
-
-const MIB: u64 = 1 << 20;
 
 fn levee(cluster: &Cluster, line: &str) -> Value {
     cluster.ok(&line.split(' ').collect::<Vec<_>>())

@@ -153,9 +153,7 @@ fn furnish(cluster: &Cluster, file: &str) -> Guest {
     std::fs::write(file, vec![7; 1 << 20]).unwrap();
     cluster.ok(&["image", "import", file, "golden"]);
     cluster.create("clone", &["--from", "golden"]);
-    cluster.until("the guest is reported", |c| {
-        (c.volume("busy")["attachment"]["report"]["front_end"]["connected"] == true).then_some(())
-    });
+    cluster.until("the guest is reported", |c| (c.report("busy")["front_end"]["connected"] == true).then_some(()));
     busy
 }
 

@@ -1,12 +1,11 @@
 //! Snapshots of volumes in use and not in use: what they hold, going back to them, and the space that they give back.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, MIB};
 use crate::tide::{Moment, REACH, ROUND, Tide};
 use levee_harness::guest::{BLOCK, Guest};
 use serde_json::Value;
 use std::ops::Range;
 
-const MIB: u64 = 1 << 20;
 const COPIES: u64 = 3;
 /// Stands for the usage of a disk that has not reported yet.
 const UNREPORTED: u64 = u64::MAX / 16;
@@ -49,8 +48,7 @@ fn patched(from: &[u8], to: &[u8], parts: &[Range<u64>]) -> Vec<u8> {
 
 /// Bytes that the disks hold, all copies counted.
 pub fn used(cluster: &Cluster) -> u64 {
-    let disks = cluster.ok(&["disk", "list"]);
-    disks.as_array().unwrap().iter().map(|d| d["used"].as_u64().unwrap_or(UNREPORTED)).sum()
+    cluster.disks().iter().map(|d| d["used"].as_u64().unwrap_or(UNREPORTED)).sum()
 }
 
 /// The same, once heartbeats have reported all copies of `written` bytes. Disks store whole blocks.

@@ -1,20 +1,15 @@
 //! Disks that fill up, and space that is given back.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, MIB};
+use crate::snapshots::used;
 use levee_harness::guest::{Guest, REQUEST};
 use std::time::Duration;
 
-const MIB: u64 = 1 << 20;
 /// The guest is stuck if nothing completes for this long. A busy machine can cause that too, so only the gateway's
 /// report shows that a disk is full.
 const QUIET: Duration = Duration::from_secs(2);
 /// The guest keeps the rest of its queue for discards.
 const MOST_WAITING: usize = 16;
-
-fn used(cluster: &Cluster) -> u64 {
-    let disks = cluster.ok(&["disk", "list"]);
-    disks.as_array().unwrap().iter().map(|d| d["used"].as_u64().unwrap_or(u64::MAX / 16)).sum()
-}
 
 /// The requests that fill the first chunk of a volume: every fourth stripe unit belongs to it.
 fn first_chunk() -> impl Iterator<Item = u64> {
@@ -34,7 +29,7 @@ fn a_full_disk_makes_writes_wait_until_something_is_discarded() {
             if guest.in_flight() < MOST_WAITING {
                 return Some(false);
             }
-            (c.volume("vol")["attachment"]["report"]["full"] == true).then_some(true)
+            (c.report("vol")["full"] == true).then_some(true)
         });
         if is_full {
             break;
@@ -82,9 +77,8 @@ fn without_room_for_chunks_writes_wait_and_a_deleted_volume_makes_room() {
     cluster.create("new", &["--size", "256M"]);
     let mut guest = Guest::connect(&cluster.attach("new", "node-2"));
     guest.begin_write(0);
-    let detail = cluster.until("it is said why the write waits", |c| {
-        c.volume("new")["attachment"]["report"]["detail"].as_str().map(String::from)
-    });
+    let detail =
+        cluster.until("it is said why the write waits", |c| c.report("new")["detail"].as_str().map(String::from));
     assert!(detail.contains("wait for new chunks") && detail.contains("add disks or nodes"), "{detail}");
     let told = cluster.until("the stall is told", |c| {
         let told = c.status()["health"]["conditions"].clone();
@@ -100,10 +94,9 @@ fn without_room_for_chunks_writes_wait_and_a_deleted_volume_makes_room() {
     guest.finish();
     guest.check(0, REQUEST as u64);
     cluster.until("the space is given back", |c| (used(c) <= 3 * MIB).then_some(()));
-    cluster
-        .until("nothing waits any more", |c| c.volume("new")["attachment"]["report"]["detail"].is_null().then_some(()));
-    let disks = cluster.ok(&["disk", "list"]);
-    assert!(disks.as_array().unwrap().iter().all(|d| d["replicas"] == 4), "{disks}");
+    cluster.until("nothing waits any more", |c| c.report("new")["detail"].is_null().then_some(()));
+    let disks = cluster.disks();
+    assert!(disks.iter().all(|d| d["replicas"] == 4), "{disks:?}");
     guest.close();
 
     cluster.detach("new");
@@ -122,8 +115,7 @@ fn thin_chunks_are_placed_and_repaired_by_their_bytes() {
         guest.close();
     }
     cluster.ok(&["node", "drain", "node-3", "--wait", "--timeout", "2m"]);
-    let disks = cluster.ok(&["disk", "list"]);
-    let mut copies: Vec<_> = disks.as_array().unwrap().iter().map(|disk| disk["replicas"].as_u64().unwrap()).collect();
+    let mut copies: Vec<_> = cluster.disks().iter().map(|disk| disk["replicas"].as_u64().unwrap()).collect();
     copies.sort_unstable();
     assert_eq!(copies, [0, 16, 16]);
 }

@@ -1,12 +1,10 @@
 //! What guests feel, and what killed commands leave, is said alike by everything that says anything.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, MIB};
 use levee_harness::guest::Guest;
 use serde_json::Value;
 use std::path::Path;
 use std::process::Stdio;
-
-const MIB: u64 = 1 << 20;
 
 /// Whether `doctor` names this, and how bad it is.
 fn severity(cluster: &Cluster, word: &str, subject: &str) -> Option<String> {

@@ -1,23 +1,17 @@
 //! Changes of class and copies while a guest writes, and rebalancing without a command.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, MIB};
 use levee_harness::guest::{Guest, Load};
 use serde_json::Value;
-
-const MIB: u64 = 1 << 20;
 
 fn add_disk(cluster: &Cluster, node: &str, class: &str, size: &str) {
     let path = cluster.disk(node).with_file_name(format!("second-{class}"));
     cluster.ok(&["disk", "add", node, path.to_str().unwrap(), "--format", "--size", size, "--class", class]);
 }
 
-fn disks(cluster: &Cluster) -> Vec<Value> {
-    cluster.ok(&["disk", "list"]).as_array().unwrap().clone()
-}
-
 /// The copies on SSDs and on hard disks.
 fn copies(cluster: &Cluster) -> [u64; 2] {
-    let disks = disks(cluster);
+    let disks = cluster.disks();
     let of = |class| disks.iter().filter(|d| d["class"] == class).map(|d| d["replicas"].as_u64().unwrap()).sum();
     [of("ssd"), of("hdd")]
 }
@@ -30,7 +24,7 @@ fn until_changed(cluster: &Cluster, expected: [u64; 2]) {
 /// Four nodes with a disk of each class. `vol` has four chunks on SSDs, with data from 64 MiB on.
 fn mixed() -> Cluster {
     let cluster = Cluster::start(&["--nodes", "4", "--disk-size", "1G"]);
-    let other = if disks(&cluster)[0]["class"] == "ssd" { "hdd" } else { "ssd" };
+    let other = if cluster.disks()[0]["class"] == "ssd" { "hdd" } else { "ssd" };
     for node in ["node-1", "node-2", "node-3", "node-4"] {
         add_disk(&cluster, node, other, "1G");
     }
@@ -117,13 +111,13 @@ fn a_new_disk_gets_its_share_without_a_command_if_that_is_enabled() {
     cluster.create("vol", &["--size", "256M"]);
     let mut guest = Guest::connect(&cluster.attach("vol", "node-1"));
     guest.write(0, 224 * MIB);
-    add_disk(&cluster, "node-2", disks(&cluster)[0]["class"].as_str().unwrap(), "2G");
+    add_disk(&cluster, "node-2", cluster.disks()[0]["class"].as_str().unwrap(), "2G");
     std::thread::sleep(std::time::Duration::from_secs(5));
     assert_eq!(cluster.ok(&["rebalance", "status"])["state"], "none", "it is off by default");
 
     cluster.ok(&["cluster", "placement", "--auto-rebalance", "on"]);
     cluster.until("a rebalance", |c| (c.ok(&["rebalance", "status"])["state"] == "done").then_some(()));
-    assert!(disks(&cluster).iter().all(|disk| disk["replicas"].as_u64() > Some(0)));
+    assert!(cluster.disks().iter().all(|disk| disk["replicas"].as_u64() > Some(0)));
     guest.check(0, 224 * MIB);
     guest.close();
 }
@@ -136,5 +130,5 @@ fn a_change_of_copies_ends_only_when_a_detached_volume_has_them() {
     cluster.detach("vol");
     until_changed(&cluster, [16, 0]);
     let is_filled = |disk: &Value| disk["class"] != "ssd" || disk["used"].as_u64() >= Some(16 * MIB);
-    assert!(disks(&cluster).iter().all(is_filled), "{:?}", disks(&cluster));
+    assert!(cluster.disks().iter().all(is_filled), "{:?}", cluster.disks());
 }

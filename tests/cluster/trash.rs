@@ -1,10 +1,8 @@
 //! Deleted volumes come back with their data, and give way when disks are full.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, MIB};
 use levee_harness::guest::Guest;
 use serde_json::{Value, json};
-
-const MIB: u64 = 1 << 20;
 
 fn column(cluster: &Cluster, list: &str, field: &str) -> Vec<Value> {
     cluster.ok(&[list, "list"]).as_array().unwrap().iter().map(|item| item[field].clone()).collect()

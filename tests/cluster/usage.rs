@@ -1,12 +1,10 @@
 //! What volumes and snapshots take up, as `levee volume show` and `levee snapshot list` say.
 
 use crate::clones::snapshot;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, MIB};
 use crate::snapshots::with_guest;
 use levee_harness::guest::Guest;
 use serde_json::{Value, json};
-
-const MIB: u64 = 1 << 20;
 
 /// Written, exclusive, shared and stored, in MiB, of a volume that may be detached.
 #[track_caller]

@@ -2,23 +2,15 @@
 //! copies agree in the end.
 
 use crate::clones::snapshot;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, MIB};
 use crate::snapshots::{exported, held};
 use crate::tide::{Moment, ROUND, Tide};
 use levee_harness::guest::Guest;
-
-const MIB: u64 = 1 << 20;
 
 /// Waits until a snapshot is complete.
 fn until_done(cluster: &Cluster, volume: &str, name: &str) {
     cluster.until("the snapshot is completed", |c| {
         (snapshot(c, volume, name).expect("it was taken")["state"] == "done").then_some(())
-    });
-}
-
-fn until_served(cluster: &Cluster, volume: &str) {
-    cluster.until("the volume is served again", |c| {
-        (c.volume(volume)["attachment"]["report"]["state"] == "serving").then_some(())
     });
 }
 
@@ -82,7 +74,7 @@ fn snapshots_are_completed_whoever_dies() {
     // Once more with nobody writing; then some are deleted without one of the nodes.
     cluster.kill_all();
     cluster.up();
-    until_served(&cluster, "vol");
+    cluster.until_served("vol");
     cluster.kill("node-2");
     cluster.ok(&["snapshot", "delete", "vol@without", "vol@middle"]);
     let still = [0, 2, 4];

@@ -106,18 +106,13 @@ fn nodes_that_are_down_and_names_that_are_taken_are_named() {
     assert!(line.contains("is not a socket") && line.contains("remove it"), "{line}");
     assert_eq!(std::fs::read_to_string(&socket).unwrap(), "precious");
     std::fs::remove_file(&socket).unwrap();
-    cluster.until("the volume is served", |c| {
-        (c.volume("vol")["attachment"]["report"]["state"] == "serving").then_some(())
-    });
+    cluster.until_served("vol");
     assert_eq!(cluster.attach("vol", "node-1"), socket);
     cluster.ok(&["volume", "detach", "vol"]);
 
     // A node that is down.
     cluster.kill("node-3");
-    cluster.until("the node counts as down", |c| {
-        let nodes = c.ok(&["node", "list"]);
-        nodes.as_array().unwrap().iter().any(|n| n["name"] == "node-3" && n["state"] == "down").then_some(())
-    });
+    cluster.until_down("node-3");
     let words: &[&str] = &["node 'node-3', which is down", "start its daemon, or choose another node"];
     all_refused(&cluster, FAILED, &[("volume attach vol --node node-3", words)]);
 
