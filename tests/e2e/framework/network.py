@@ -26,6 +26,21 @@ def ip(*words):
     return succeed("ip", *words, timeout=PATIENCE_S)
 
 
+def add_bridge(bridge, *addresses):
+    ip("link", "add", "name", bridge, "up", "type", "bridge")
+    for address in addresses:
+        ip("addr", "add", f"{address}/24", "dev", bridge)
+
+
+def connect(namespace, address, link, bridge):
+    """Gives the namespace an `eth0`, whose other end is the port `link` of the bridge."""
+    ip("link", "add", link, "type", "veth", "peer", "name", "eth0", "netns", namespace)
+    ip("link", "set", link, "master", bridge, "up")
+    ip("-n", namespace, "addr", "add", f"{address}/24", "dev", "eth0")
+    for device in "lo", "eth0":
+        ip("-n", namespace, "link", "set", "dev", device, "up")
+
+
 class Network:
     """Removed by `remove_own`."""
 
@@ -34,20 +49,14 @@ class Network:
         self.subnet = subnet or free_subnet()
         self.cuts = 0
         bridge = f"{self.prefix}b"
-        ip("link", "add", bridge, "type", "bridge")
-        ip("addr", "add", f"{self.subnet}.254/24", "dev", bridge)
-        ip("link", "set", bridge, "up")
+        add_bridge(bridge, f"{self.subnet}.254")
         for number in range(1, hosts + 1):
             self.make_namespace(number, bridge)
 
     def make_namespace(self, number, bridge):
         name, link = self.namespace(number), f"{self.prefix}h{number}"
         ip("netns", "add", name)
-        ip("link", "add", link, "type", "veth", "peer", "name", "eth0", "netns", name)
-        ip("link", "set", link, "master", bridge, "up")
-        ip("-n", name, "addr", "add", f"{self.address(number)}/24", "dev", "eth0")
-        ip("-n", name, "link", "set", "lo", "up")
-        ip("-n", name, "link", "set", "eth0", "up")
+        connect(name, self.address(number), link, bridge)
         ip("-n", name, "rule", "add", "pref", str(LOCAL_PRIORITY), "lookup", "local")
         ip("-n", name, "rule", "del", "pref", "0")
 

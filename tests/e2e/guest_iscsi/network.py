@@ -6,10 +6,10 @@ namespace with the bridge, to which QEMU's user-mode network connects guests.
 
 import ctypes
 import os
-import subprocess
 from contextlib import ExitStack, contextmanager
 
 import pytest
+from framework.network import add_bridge, connect, ip
 
 SUBNET = "192.0.2"
 HOSTS = {f"node-{number}": f"{SUBNET}.{number}" for number in (1, 2, 3)}
@@ -17,10 +17,6 @@ HOSTS = {f"node-{number}": f"{SUBNET}.{number}" for number in (1, 2, 3)}
 DAEMONS = HOSTS | {"meta-1": f"{SUBNET}.201"}
 FLOATING_HOST = f"{SUBNET}.100"
 CLONE_NEWNET = 0x40000000
-
-
-def ip(*arguments):
-    subprocess.run(["ip", *arguments], check=True)
 
 
 class Network:
@@ -31,14 +27,6 @@ class Network:
 
     def namespace(self, daemon):
         return f"{self.prefix}-{daemon}"
-
-    def add(self, daemon):
-        namespace = self.namespace(daemon)
-        ip("link", "add", daemon, "type", "veth", "peer", "name", "eth0", "netns", namespace)
-        ip("link", "set", daemon, "master", "bridge", "up")
-        ip("-n", namespace, "address", "add", f"{DAEMONS[daemon]}/24", "dev", "eth0")
-        for link in "lo", "eth0":
-            ip("-n", namespace, "link", "set", "dev", link, "up")
 
     @contextmanager
     def cut_off(self, node):
@@ -67,13 +55,11 @@ def own_network():
             pytest.skip(f"cannot create a network namespace: {os.strerror(ctypes.get_errno())}")
         try:
             ip("link", "set", "dev", "lo", "up")
-            ip("link", "add", "name", "bridge", "up", "type", "bridge")
-            for host in f"{SUBNET}.254", FLOATING_HOST:
-                ip("address", "add", f"{host}/24", "dev", "bridge")
-            for daemon in DAEMONS:
+            add_bridge("bridge", f"{SUBNET}.254", FLOATING_HOST)
+            for daemon, address in DAEMONS.items():
                 ip("netns", "add", network.namespace(daemon))
                 stack.callback(ip, "netns", "delete", network.namespace(daemon))
-                network.add(daemon)
+                connect(network.namespace(daemon), address, daemon, "bridge")
             yield network
         finally:
             assert libc.setns(original.fileno(), CLONE_NEWNET) == 0, os.strerror(ctypes.get_errno())
