@@ -15,9 +15,8 @@ pub async fn attach(
 ) -> anyhow::Result<()> {
     let volume = meta.attach(name, &AttachVolume { node: node.map(String::from), job: None, temporary: None }).await?;
     let bar = out.spinner(format!("attaching {name}"));
-    let served = wait_until(meta, &volume, Stage::Usable, timeout, &shown_on(&bar), Unserved::StaysAttached).await;
+    let served = wait_until(meta, &volume, Stage::Usable, timeout, &shown_on(&bar), Unserved::StaysAttached).await?;
     bar.finish_and_clear();
-    let served = served?;
     if let Some(why) = &served.waits_for {
         out.note(&format!("Parts of {name} cannot be used yet: {why}"));
     }

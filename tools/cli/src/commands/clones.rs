@@ -125,12 +125,9 @@ pub async fn resize(
 /// Has the volume copied from its ancestors, and waits until that is done.
 pub async fn flatten(meta: &MetaClient, name: &str, timeout: Duration, out: &Output) -> anyhow::Result<()> {
     let bar = out.spinner(format!("flattening {name}"));
-    let done = match meta.flatten(name).await {
-        Ok(_) => wait_flat(meta, name, timeout).await,
-        Err(error) => Err(error.into()),
-    };
+    meta.flatten(name).await?;
+    wait_flat(meta, name, timeout).await?;
     bar.finish_and_clear();
-    done?;
     out.result(&json!({ "volume": name, "flattened": true }), || format!("Volume {name} is flattened."))
 }
 

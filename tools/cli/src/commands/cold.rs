@@ -70,9 +70,8 @@ pub async fn pack(meta: &MetaClient, args: &PackVolume, out: &Output) -> Result<
         return out.result(&begun, || text);
     }
     let bar = out.spinner(format!("packing {name}"));
-    let ended = wait_for_pass(meta, &begun, &bar).await;
+    let volume = wait_for_pass(meta, &begun, &bar).await?;
     bar.finish_and_clear();
-    let volume = ended?;
     let cold = volume.cold.as_deref().cloned().unwrap_or_default();
     out.result(&volume, || match cold.packs {
         0 => format!("Volume {name} has no packs."),

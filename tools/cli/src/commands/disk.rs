@@ -7,7 +7,7 @@ use crate::cli::{How, NewDisk};
 use crate::output::Output;
 use crate::values::DiskName;
 use anyhow::{Context, bail};
-use levee_api_client::{ClientError, MetaClient, wait_for};
+use levee_api_client::{MetaClient, wait_for};
 use levee_host::nodes;
 use levee_proto::api::*;
 use levee_proto::ids::DiskId;
@@ -69,18 +69,11 @@ async fn take(meta: &MetaClient, node: &str, new: &NewDisk, out: &Output) -> any
     let bar = out.spinner(format!("{node} adds disk {path}"));
     let request =
         AddDisk { path, format: new.format, force: new.force, size: new.size, class: new.class.map(Into::into) };
-    let added = daemon.add_disk(&request).await;
-    let known = match added {
-        Ok(added) => wait_for(KNOWN_WITHIN, async || {
-            let disks = meta.disks().await?;
-            Ok::<_, ClientError>(disks.into_iter().find(|disk| disk.id == added.disk))
-        })
-        .await
-        .map_err(anyhow::Error::from),
-        Err(error) => Err(error.into()),
-    };
+    let added = daemon.add_disk(&request).await?;
+    let look = async || anyhow::Ok(meta.disks().await?.into_iter().find(|disk| disk.id == added.disk));
+    let known = wait_for(KNOWN_WITHIN, look).await?;
     bar.finish_and_clear();
-    known?.context("the node has added the disk, but the meta servers do not know it yet: check `levee disk list`")
+    known.context("the node has added the disk, but the meta servers do not know it yet: check `levee disk list`")
 }
 
 pub async fn drain(meta: &MetaClient, id: DiskId, reason: Option<&str>, how: &How, out: &Output) -> anyhow::Result<()> {
