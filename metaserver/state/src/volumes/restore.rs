@@ -107,21 +107,7 @@ impl State {
         let id = self.tables.last.next_volume();
         let source = request.restore.clone().map(Box::new);
         let size = source.as_ref().map_or(pattern.size, |source| source.size);
-        let snapshot = Snapshot {
-            name: request.from.to_string(),
-            hidden: Vec::new(),
-            size,
-            state: SnapshotState::Deleting,
-            created_ms: self.clock_ms(),
-            children: 0,
-            reader: None,
-            mirrors: Vec::new(),
-            labels: BTreeMap::new(),
-            protected: false,
-            content: None,
-            is_point: false,
-            image: None,
-        };
+        let snapshot = Snapshot::new(request.from.to_string(), size, SnapshotState::Deleting, self.clock_ms());
         let snapshots = BTreeMap::from([(Version::FIRST, snapshot)]);
         let history =
             History { number: 1, flatten: true, deleted: true, restore: source, snapshots, ..History::default() };

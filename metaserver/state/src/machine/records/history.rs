@@ -110,6 +110,25 @@ pub struct Parent {
 }
 
 impl Snapshot {
+    /// One that hides nothing, and that nobody uses.
+    pub(crate) fn new(name: String, size: u64, state: SnapshotState, created_ms: u64) -> Snapshot {
+        Snapshot {
+            name,
+            hidden: Vec::new(),
+            size,
+            state,
+            created_ms,
+            children: 0,
+            reader: None,
+            mirrors: Vec::new(),
+            labels: BTreeMap::new(),
+            protected: false,
+            content: None,
+            is_point: false,
+            image: None,
+        }
+    }
+
     pub fn view(&self, version: Version) -> View {
         View { version, hidden: self.hidden.clone().into() }
     }

@@ -345,21 +345,9 @@ impl Volume {
     ) -> &mut Snapshot {
         let (version, size) = (std::mem::replace(&mut self.version, next), self.size);
         let history = self.history_mut();
-        let snapshot = Snapshot {
-            name: name.into(),
-            hidden: history.hidden.clone(),
-            size,
-            state: SnapshotState::Pending,
-            created_ms,
-            children: 0,
-            reader: None,
-            mirrors: Vec::new(),
-            labels: BTreeMap::new(),
-            protected: false,
-            content: None,
-            is_point: false,
-            image: image.cloned().map(Box::new),
-        };
+        let (hidden, image) = (history.hidden.clone(), image.cloned().map(Box::new));
+        let snapshot =
+            Snapshot { hidden, image, ..Snapshot::new(name.into(), size, SnapshotState::Pending, created_ms) };
         history.snapshots.entry(version).insert_entry(snapshot).into_mut()
     }
 }
