@@ -96,7 +96,7 @@ fn a_cluster_starts_and_stops_and_starts_again() {
     let place = Place::new();
     let report = Ran::of(&mut place.up()).expect(0).json();
     assert_eq!(report["started"], serde_json::json!(["meta-1", "node-1", "node-2"]));
-    assert_eq!(report["url"], format!("http://127.0.1:{}", place.ports.base));
+    assert_eq!(report["url"], format!("http://127.0.0.1:{}", place.ports.base));
     assert_eq!(report["nodes"][1]["pid"], place.pid("node-2"));
     assert!(place.dir().join("node-2/disk-1.img").exists());
     // In sessions of their own, out of the terminal's reach.
@@ -162,7 +162,7 @@ fn a_stranger_with_a_daemons_pid_is_left_alone() {
 fn a_port_in_use_is_named_and_nothing_is_left_running() {
     let place = Place::new();
     let port = place.ports.base + 111;
-    let _squatter = TcpListener::bind(("127.0.1", port)).unwrap();
+    let _squatter = TcpListener::bind(("127.0.0.1", port)).unwrap();
     let ran = Ran::of(&mut place.up()).expect(1);
     assert!(ran.stderr.contains(&format!("port {port} of node-2 is in use")), "{}", ran.stderr);
     assert_eq!(ran.stderr.lines().count(), 1, "{}", ran.stderr);
