@@ -150,7 +150,14 @@ impl MetaClient {
     }
 
     pub async fn attach(&self, name: &str, request: &AttachVolume) -> Result<VolumeInfo> {
-        self.call(Method::POST, &format!("/v1/volumes/{name}/attach"), Some(request)).await
+        let path = format!("/v1/volumes/{name}/attach");
+        match self.call(Method::POST, &path, Some(request)).await {
+            // Older meta servers do not know the field.
+            Err(error) if request.session && error.is(ProblemKind::Invalid) => {
+                self.call(Method::POST, &path, Some(&AttachVolume { session: false, ..request.clone() })).await
+            }
+            attached => attached,
+        }
     }
 
     pub async fn resume(&self, name: &str, request: &ResumeVolume) -> Result<VolumeInfo> {
@@ -170,6 +177,15 @@ impl MetaClient {
     pub async fn detach(&self, name: &str, force: bool) -> Result<VolumeInfo> {
         let query = if force { "?force=true" } else { "" };
         self.call(Method::POST, &format!("/v1/volumes/{name}/detach{query}"), None::<&()>).await
+    }
+
+    /// Detaches only an attachment of `tenure`. Older meta servers cannot compare it, so the caller must have done so.
+    pub async fn detach_tenure(&self, name: &str, tenure: u64, unless_kept: bool, force: bool) -> Result<VolumeInfo> {
+        let path = format!("/v1/volumes/{name}/detach?tenure={tenure}&unless_kept={unless_kept}&force={force}");
+        match self.call(Method::POST, &path, None::<&()>).await {
+            Err(error) if error.is(ProblemKind::Invalid) => self.detach(name, force).await,
+            detached => detached,
+        }
     }
 
     /// Detaches a volume that nobody uses any more: the daemon may not have told yet that its last user is gone.

@@ -12,7 +12,7 @@ use crate::health;
 use crate::limits::{MAX_SERVED, REPORT_LOOK, VERDICT_WAIT};
 use axum::http::StatusCode;
 use levee_meta_state::{
-    Attach, AttachTemporarily, Change, Command, DeleteVolume, Detach, DetachOwned, EndJob, Flatten, OWNERS, OnVolume,
+    Attach, AttachAndKeep, DetachTenure, KEPT_ATTACHMENTS, AttachTemporarily, Change, Command, DeleteVolume, Detach, DetachOwned, EndJob, Flatten, OWNERS, OnVolume,
     Operation, RecoverEpochs, State, TrashVolume,
 };
 use levee_proto::NodeId;
@@ -191,7 +191,7 @@ pub async fn attach(
     Path(name): Path<String>,
     Body(request): Body<AttachVolume>,
 ) -> Result<Answer<VolumeInfo>, Error> {
-    let AttachVolume { node, job, temporary } = request;
+    let AttachVolume { node, job, temporary, session } = request;
     if temporary.is_some() {
         call.check_field("temporary", OWNERS).await?;
     }
@@ -216,7 +216,8 @@ pub async fn attach(
     if let Some(temporary) = temporary {
         return change(&call, AttachTemporarily { attach, temporary }).await;
     }
-    let volume = change(&call, attach).await?;
+    let is_kept = !session && call.replicated.read(State::level) >= KEPT_ATTACHMENTS;
+    let volume = if is_kept { change(&call, AttachAndKeep(attach)).await } else { change(&call, attach).await }?;
     take_over(&call, &name, job).await?;
     Ok(volume)
 }
@@ -271,19 +272,29 @@ pub async fn detach(
     if forced.owner.is_some() {
         call.check_field("owner", OWNERS).await?;
     }
+    if forced.tenure.is_some() {
+        call.check_field("tenure", KEPT_ATTACHMENTS).await?;
+    }
+    if (forced.tenure.is_some() && forced.owner.is_some()) || (forced.tenure.is_none() && forced.unless_kept) {
+        return Err(Error::new(ProblemKind::Invalid, "'tenure' excludes 'owner', and 'unless_kept' needs 'tenure'"));
+    }
+    let of_tenure = forced.tenure.map(|tenure| DetachTenure { name: name.clone(), tenure, unless_kept: forced.unless_kept });
     if !forced.force {
         call.barrier.pass().await?;
         let volume = once_reported(&call, &name).await?;
-        if forced.owner.is_some_and(|owner| volume.attachment_owner() != Some(owner)) {
+        if forced.owner.is_some_and(|owner| volume.attachment_owner() != Some(owner))
+            || of_tenure.as_ref().is_some_and(|detach| !call.replicated.read(|state| detach.has_effect(state)))
+        {
             return Ok(Answer(volume));
         }
         let is_up = |node| call.observed(|observed, now| observed.node_state(node, now) == NodeState::Up);
         check_unused(&volume, is_up)?;
         call.replicated.read(|state| state.admit(volume.id, Operation::Detach))?;
     }
-    match forced.owner {
-        Some(owner) => change(&call, DetachOwned { name, owner }).await,
-        None => change(&call, Detach { name }).await,
+    match (forced.owner, of_tenure) {
+        (Some(owner), _) => change(&call, DetachOwned { name, owner }).await,
+        (None, Some(detach)) => change(&call, detach).await,
+        (None, None) => change(&call, Detach { name }).await,
     }
 }
 
@@ -296,6 +307,11 @@ pub struct Forced {
     force: bool,
     /// Detach only a temporary attachment of this owner, and leave any other unchanged.
     owner: Option<Uuid>,
+    /// Detach only an attachment of this tenure: its `continues`, or else its `attachment`.
+    tenure: Option<u64>,
+    /// With `tenure`: leave the attachment if somebody has requested it without `session`.
+    #[serde(default)]
+    unless_kept: bool,
 }
 
 /// The volume, once its node has said who uses it. A new leader or a new gateway has no report yet, although a guest

@@ -54,6 +54,7 @@ use crate::volumes::migration::BeginMigration;
 use crate::volumes::qos::{DeleteVolumeType, SetProjectQos, UpdateVolumeType};
 use crate::volumes::reassign::Reassign;
 use crate::volumes::storage::{SetTypeStorage, StepStorageChange};
+use crate::volumes::kept::{AttachAndKeep, DetachTenure};
 use crate::volumes::temporary::{AttachTemporarily, DetachOwned};
 use crate::volumes::trash::{EvictTrash, InTrash, TrashVolume, TrashVolumes};
 use crate::volumes::unused::{AttachRepair, DetachRepair};
@@ -234,6 +235,8 @@ commands! {
     ReportSiteCertificate(ReportSiteCertificate),
     GiveUpPoints(GiveUpPoints),
     ExpireRelocations(ExpireRelocations),
+    AttachAndKeep(AttachAndKeep),
+    DetachTenure(DetachTenure),
     ;
     CancelRebalance,
     ConfirmNodes,

@@ -65,7 +65,7 @@ pub use keyed::{Keyed, is_valid_key};
 pub use machine::{
     Answer, CALLERS, CLOCK_CORRECTION, CONDITIONS, Change, Chunk, Decider, Decision, Disk, Doubt, FIRST_LEVEL,
     FreeSpace, Frozen, Group, HISTORIES, History, IoPools, Key, LEVEL, LocalPass, META_BACKUPS, MOBILITY, MapSummary,
-    Member, NODE_FEATURES, Node, Note, OVERCOMMIT, OWNERS, OnNode, OnSnapshot, OnVolume, Operation, Outcome, OwnedKey,
+    Member, NODE_FEATURES, Node, Note, OVERCOMMIT, OWNERS, KEPT_ATTACHMENTS, OnNode, OnSnapshot, OnVolume, Operation, Outcome, OwnedKey,
     Parent, Placing, Pool, PoolLimits, ProjectKey, ProviderKey, RESTORE_SOURCES, Revision, SPREAD, STREAMS, Scheduled,
     Snapshot, Stage, State, StorageChange, TENANTS, Thing, Volume, VolumeAttachment, VolumeCondition, VolumeKey,
 };
@@ -114,6 +114,7 @@ pub use volumes::qos::{DeleteVolumeType, SetProjectQos, UpdateVolumeType};
 pub use volumes::reassign::{Reassign, Reassignment};
 pub use volumes::restore::RestoreReports;
 pub use volumes::storage::{SetTypeStorage, StepStorageChange};
+pub use volumes::kept::{AttachAndKeep, DetachTenure};
 pub use volumes::temporary::{AttachTemporarily, DetachOwned};
 pub use volumes::trash::{EvictTrash, Eviction, InTrash, TrashVolume, TrashVolumes};
 pub use volumes::unused::{AttachRepair, DetachRepair};

@@ -22,8 +22,10 @@ pub enum Ownership {
         tenure: u64,
         job: Option<Uuid>,
     },
-    /// The attachments of this tenure.
+    /// The attachments of a session's tenure, unless somebody else has requested them too.
     Lasting(u64),
+    /// The attachments of this tenure, whoever has requested them.
+    Found(u64),
     /// The same for an iSCSI target.
     Claimed(u64),
 }
@@ -39,8 +41,8 @@ pub(crate) enum Step {
 impl Ownership {
     /// Of the attachment that `volume` shows.
     pub fn of(volume: &VolumeInfo) -> Ownership {
-        let lasting = lasting_user(volume).map(|user| user.tenure());
-        volume.attachment_owner().map_or(Ownership::lasting(lasting), Ownership::Recorded)
+        let lasting = lasting_user(volume).map_or(Ownership::None, |user| Ownership::Found(user.tenure()));
+        volume.attachment_owner().map_or(lasting, Ownership::Recorded)
     }
 
     pub fn lasting(tenure: Option<u64>) -> Ownership {
@@ -57,18 +59,20 @@ impl Ownership {
             Ownership::None => Ok(()),
             Ownership::Recorded(owner) => meta.detach_owned(name, owner, DETACH_PATIENCE).await,
             Ownership::Claimed(tenure) => meta.release_from_target(name, tenure).await.map(drop),
-            Ownership::Assumed { .. } | Ownership::Lasting(_) => self.compare_and_detach(meta, name).await,
+            Ownership::Assumed { tenure, .. } | Ownership::Lasting(tenure) | Ownership::Found(tenure) => {
+                self.compare_and_detach(meta, name, tenure).await
+            }
         };
         released.or_else(|error| if error.is(ProblemKind::NotFound) { Ok(()) } else { Err(error) })
     }
 
     /// A detach is refused until the gateway has reported that the client's own connection is closed.
-    async fn compare_and_detach(self, meta: &MetaClient, name: &str) -> Result<()> {
-        let begun = Instant::now();
+    async fn compare_and_detach(self, meta: &MetaClient, name: &str, tenure: u64) -> Result<()> {
+        let (begun, unless_kept) = (Instant::now(), matches!(self, Ownership::Lasting(_)));
         loop {
             let outcome = match self.step(&meta.volume(name).await?) {
                 Step::Leave => return Ok(()),
-                Step::Detach => meta.detach(name, false).await,
+                Step::Detach => meta.detach_tenure(name, tenure, unless_kept, false).await,
                 Step::EndMigration(id) => meta.end_migration(name, MigrationSide::Target, Some(id)).await,
             };
             match outcome {
@@ -82,8 +86,10 @@ impl Ownership {
     pub(crate) fn step(self, volume: &VolumeInfo) -> Step {
         let (current, current_job) = (lasting_user(volume).map(|user| user.tenure()), volume.job.as_ref());
         match (self, &volume.migration) {
-            (Ownership::Lasting(own), Some(pending)) if pending.source_tenure == own => Step::EndMigration(pending.id),
-            (Ownership::Lasting(own), None) if current == Some(own) => Step::Detach,
+            (Ownership::Lasting(own) | Ownership::Found(own), Some(pending)) if pending.source_tenure == own => {
+                Step::EndMigration(pending.id)
+            }
+            (Ownership::Lasting(own) | Ownership::Found(own), None) if current == Some(own) => Step::Detach,
             (Ownership::Assumed { tenure, job }, _)
                 if (current, current_job.map(|it| it.id)) == (Some(tenure), job) =>
             {

@@ -53,7 +53,7 @@ impl VolumeSession {
         movable: bool,
     ) -> Result<VolumeSession> {
         let (job, owner) = (marked.map(Marked::id), Uuid::new_v4());
-        let request = AttachVolume { node, job, temporary: Some(TemporaryUse { owner, movable }) };
+        let request = AttachVolume { node, job, temporary: Some(TemporaryUse { owner, movable }), session: false };
         match meta.attach(name, &request).await {
             Ok(volume) if volume.attachment_owner() == Some(owner) => {
                 let exclusive = (!movable && !volume.read_only).then_some(owner);
@@ -90,7 +90,7 @@ impl VolumeSession {
             volume = meta.volume(name).await?;
             let tenure_of = |volume: &VolumeInfo| lasting_user(volume).map(|user| user.tenure());
             let found = tenure_of(&volume);
-            match meta.attach(name, &AttachVolume { node, ..AttachVolume::default() }).await {
+            match meta.attach(name, &AttachVolume { node, session: true, ..AttachVolume::default() }).await {
                 // Its node may be another one on this host.
                 Err(error) if found.is_some() && error.is(ProblemKind::Conflict) => {}
                 attached => volume = attached?,

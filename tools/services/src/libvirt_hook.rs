@@ -119,7 +119,7 @@ impl Host {
         }
         let volume = self
             .meta
-            .attach(&volume.name, &AttachVolume { node: Some(self.node.clone()), job: None, temporary: None })
+            .attach(&volume.name, &AttachVolume::to(Some(&self.node)))
             .await?;
         Ok(wait_served(&self.meta, &volume, self.timeout, &Progress::default(), Unserved::IsDetached).await?.socket)
     }

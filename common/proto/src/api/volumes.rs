@@ -240,6 +240,15 @@ pub struct AttachVolume {
     /// Makes a temporary attachment, unless a user has attached the volume. Needs meta servers of release 0.3.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub temporary: Option<TemporaryUse>,
+    /// The caller attaches the volume for a session, so its request does not count for `unless_kept` of a detach.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub session: bool,
+}
+
+impl AttachVolume {
+    pub fn to(node: Option<&str>) -> AttachVolume {
+        AttachVolume { node: node.map(String::from), ..AttachVolume::default() }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -140,6 +140,9 @@ pub const RELOCATIONS: u32 = 14;
 /// From this one on volumes that are replicated or have initiators cannot become images.
 pub const ADMISSION: u32 = 14;
 
+/// From this one on a detach can name a tenure, and an attach request keeps the attachment of a session.
+pub const KEPT_ATTACHMENTS: u32 = 14;
+
 /// That of logs and snapshots which name none.
 pub const FIRST_LEVEL: u32 = 1;
 

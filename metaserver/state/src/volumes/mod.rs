@@ -14,6 +14,7 @@ pub mod flatten;
 pub mod images;
 pub mod initiators;
 pub mod jobs;
+pub mod kept;
 pub mod last_backup;
 pub mod maps;
 pub mod migration;

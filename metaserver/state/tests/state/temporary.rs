@@ -1,7 +1,9 @@
 //! Attachments that commands make for their own work.
 
 use crate::common::*;
-use levee_meta_state::{Attach, AttachTemporarily, BeginMigration, DetachOwned, EnableFeature, OnVolume, State};
+use levee_meta_state::{
+    Attach, AttachAndKeep, AttachTemporarily, BeginMigration, DetachOwned, DetachTenure, EnableFeature, OnVolume, State,
+};
 use levee_proto::api::*;
 
 fn borrow(state: &mut State, name: &str, owner: u64, movable: bool) -> VolumeInfo {
@@ -32,6 +34,21 @@ fn only_the_owner_ends_a_temporary_attachment() {
         assert_eq!(release(&mut state, name, 2).as_deref(), Some("n1"));
         assert_eq!(borrow(&mut state, name, 3, true).attachment_owner(), None, "it is the user's");
         assert_eq!(release(&mut state, name, 3).as_deref(), Some("n1"));
+    }
+}
+
+#[test]
+fn a_session_ends_only_its_own_tenure_and_only_if_nobody_keeps_it() {
+    for name in ["golden", "golden@s"] {
+        let mut state = detached_golden();
+        let stays = |state: &mut State, tenure, unless_kept| {
+            state.apply(&DetachTenure { name: name.into(), tenure, unless_kept }).unwrap().attachment.is_some()
+        };
+        let first = attach(&mut state, name, Some("n1")).unwrap().attachment.unwrap().tenure();
+        state.apply(&AttachAndKeep(Attach { name: name.into(), node: None, alive: everyone(&state) })).unwrap();
+        assert!(stays(&mut state, first, true) && !stays(&mut state, first, false));
+        let second = attach(&mut state, name, Some("n1")).unwrap().attachment.unwrap().tenure();
+        assert!(stays(&mut state, first, false) && !stays(&mut state, second, true));
     }
 }
 

@@ -317,7 +317,7 @@ impl Client {
     }
 
     pub async fn attach(&self, name: &str, node: Option<&str>) -> Result<VolumeInfo, Problem> {
-        let request = AttachVolume { node: node.map(Into::into), job: None, temporary: None };
+        let request = AttachVolume::to(node);
         self.post(&format!("/v1/volumes/{name}/attach"), &request).await
     }
 

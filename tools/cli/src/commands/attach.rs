@@ -13,7 +13,7 @@ pub async fn attach(
     timeout: Duration,
     out: &Output,
 ) -> anyhow::Result<()> {
-    let volume = meta.attach(name, &AttachVolume { node: node.map(String::from), job: None, temporary: None }).await?;
+    let volume = meta.attach(name, &AttachVolume::to(node)).await?;
     let bar = out.spinner(format!("attaching {name}"));
     let served = wait_until(meta, &volume, Stage::Usable, timeout, &shown_on(&bar), Unserved::StaysAttached).await?;
     bar.finish_and_clear();

@@ -36,7 +36,7 @@ pub async fn publish(
     }
     initiators::check_unpublished(&volume)?;
     if user(&volume).is_none_or(|user| user.home.is_some() || user.temporary.is_some()) {
-        volume = meta.attach(name, &AttachVolume { node: Some(node.into()), job: None, temporary: None }).await?;
+        volume = meta.attach(name, &AttachVolume::to(Some(node))).await?;
     } else if wanted.is_multi_node && volume.migration.is_none() && tenure_on(&volume, node).is_none() {
         migration::prepare(&meta, name, node, WAIT_TIME).await?;
         volume = meta.volume(name).await?;
@@ -59,13 +59,13 @@ pub async fn unpublish(
         let volume = volume.filter(|volume| !volume.is_served_by_target());
         if let Some(pending) = volume.as_ref().and_then(|it| it.migration.as_ref()).filter(|_| !node.is_empty()) {
             leave_migration(&meta, name, pending, node).await?;
-        } else if volume
+        } else if let Some(user) = volume
             .as_ref()
             .and_then(user)
-            .is_some_and(|user| node.is_empty() || user.home.as_ref().unwrap_or(&user.node_name) == node)
+            .filter(|user| node.is_empty() || user.home.as_ref().unwrap_or(&user.node_name) == node)
         {
             // If it is still in use, the orchestrator has given the node up. Its pods must then be fenced.
-            found(meta.detach(name, true).await)?;
+            found(meta.detach_tenure(name, user.tenure(), false, true).await)?;
         }
     }
     Ok(ControllerUnpublishVolumeResponse {})

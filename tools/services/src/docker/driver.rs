@@ -8,7 +8,7 @@ use anyhow::{Context, Error, Result, bail, ensure};
 use levee_api_client::MetaClient;
 use levee_host::nodes::local_node;
 use levee_host::service::ClusterConfig;
-use levee_host::session::release_tenure;
+use levee_host::ownership::Ownership;
 use levee_host::{attachment, names};
 use levee_mount::{FileSystem, Levee, Volume, create_private, table};
 use levee_proto::api::{ProblemKind, VolumeInfo, is_valid_name};
@@ -189,7 +189,7 @@ impl Driver {
         };
         match attachment::user(&volume).filter(|_| volume.job.is_none()) {
             Some(user) if user.node_name == local_node(meta, self.levee.node.as_deref()).await? => {
-                release_tenure(meta, name, user.tenure()).await
+                Ok(Ownership::Found(user.tenure()).release(meta, name).await?)
             }
             _ => Ok(()),
         }

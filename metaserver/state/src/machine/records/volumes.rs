@@ -44,6 +44,9 @@ pub struct Volume {
     /// The tenure whose socket guests must not find.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub private_socket: Option<u64>,
+    /// The tenure that no session's release ends: see [`crate::volumes::kept`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept: Option<u64>,
     /// By position in the volume.
     pub chunks: ChunkMap<Chunk, MapSummary>,
     /// What it was cloned from: blocks that it has not written are there.
@@ -185,6 +188,7 @@ impl Volume {
             moved_by: None,
             second_socket: None,
             private_socket: None,
+            kept: None,
             chunks: ChunkMap::default(),
             parent: None,
             history: None,
