@@ -63,6 +63,12 @@ fn variant<'a>(schema: &Value, part: &'a Value) -> Option<(&'a String, &'a Value
     (is_alternative && items(&part["required"]) == [name.as_str()]).then_some((name, content))
 }
 
+/// The tag of an alternative like `{"kind": "tag", ...}`, whose other fields only its callers need.
+fn inner_tag<'a>(schema: &Value, part: &'a Value) -> Option<&'a str> {
+    let [tag] = items(&part["properties"]["kind"]["enum"]) else { return None };
+    tag.as_str().filter(|_| items(&schema["oneOf"]).contains(part))
+}
+
 impl<'a> Reader<'a> {
     fn add(&mut self, subject: &str, property: &str) {
         self.facts.insert(format!("{subject} | {property}"));
@@ -125,7 +131,10 @@ impl<'a> Reader<'a> {
         for part in ["allOf", "oneOf", "anyOf"].iter().flat_map(|key| items(&schema[key])) {
             match variant(schema, part).filter(|_| direction == Direction::Request) {
                 Some((name, content)) => self.schema(&format!("{subject}.{name}"), content, direction),
-                None => self.schema(subject, part, direction),
+                None => match inner_tag(schema, part).filter(|_| direction == Direction::Request) {
+                    Some(tag) => self.schema(&format!("{subject}.{tag}"), part, direction),
+                    None => self.schema(subject, part, direction),
+                },
             }
         }
         for (key, suffix) in [("items", "[]"), ("prefixItems", "[]"), ("additionalProperties", "{}")] {
@@ -162,4 +171,9 @@ fn a_new_variant_requires_nothing_but_a_new_field_of_a_variant_does() {
     assert_eq!(complaints(&[variant("old", "x"), variant("new", "y")]), "");
     assert!(complaints(&[variant("old", "y")]).contains("json.old | requires y"));
     assert!(complaints(&[variant("new", "y")]).contains("json.old | exists"));
+    let inner = |tag: &str, field: &str| json!({ "properties": { "kind": { "enum": [tag] }, field: {} }, "required": ["kind", field] });
+    let release = [(of(&[inner("old", "x")]), "1".to_string())];
+    let complaints = |today: &[Value]| crate::compare::complaints("api", &release, &of(today), "").join("\n");
+    assert_eq!(complaints(&[inner("old", "x"), inner("new", "y")]), "");
+    assert!(complaints(&[inner("old", "y"), inner("new", "x")]).contains("json.old | requires y"));
 }
