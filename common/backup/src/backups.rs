@@ -41,6 +41,23 @@ pub struct Inventory {
     pub unreadable: Vec<Unreadable>,
 }
 
+/// The backup of this name is deleted, but the catalog still expects it.
+#[derive(Debug)]
+pub struct Unrecorded(String);
+
+impl Unrecorded {
+    /// Whether the cause is a store that rejects all writes. A clean-up of such a store accepts the deletion.
+    pub fn is_of_full_store(error: &anyhow::Error) -> bool {
+        error.is::<Unrecorded>() && error.is::<crate::store::Rejected>()
+    }
+}
+
+impl std::fmt::Display for Unrecorded {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} is deleted, but that could not be recorded: delete it again", self.0)
+    }
+}
+
 impl Repository {
     /// The backups that the listing or the catalog knows.
     pub async fn inventory(&self) -> Result<Inventory> {
@@ -145,9 +162,7 @@ impl Repository {
         // A repository without any room gets some this way.
         self.remove(&path_of(name)?).await?;
         if !is_recorded && self.catalog().await?.expects(name) {
-            record()
-                .await
-                .with_context(|| format!("{name} is deleted, but that could not be recorded: delete it again"))?;
+            record().await.with_context(|| Unrecorded(name.into()))?;
         }
         Ok(())
     }

@@ -14,7 +14,7 @@ use crate::limits::{DELETE_BATCH, GRACE, MARKED_FILE_BYTES, MAX_MARKED, STALE};
 use crate::manifest::Backup;
 use crate::objects::{DATA, MAPS};
 use crate::repository::{Repository, is_damage, unless_damaged};
-use crate::store::UNNAMED;
+use crate::store::{Rejected, UNNAMED};
 use crate::users::{Purpose, User};
 use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
@@ -51,7 +51,7 @@ pub struct Amount {
 }
 
 impl Amount {
-    fn add(&mut self, bytes: u64) {
+    pub(crate) fn add(&mut self, bytes: u64) {
         (self.objects, self.bytes) = (self.objects + 1, self.bytes.saturating_add(bytes));
     }
 }
@@ -81,14 +81,24 @@ impl Repository {
     /// Fails while a backup is being written.
     pub async fn clean(&self, options: CleanOptions) -> Result<Cleaned> {
         let cleaned = async {
-            let (user, catalog) = self.enter(Purpose::CleanUp).await?;
-            let cleaned = self.clean_locked(&user, catalog, options).await;
-            user.leave().await;
-            cleaned
+            match self.enter(Purpose::CleanUp).await {
+                Err(error) if error.is::<Rejected>() => self.clean_full(options).await,
+                entered => self.clean_and_leave(entered?, options).await,
+            }
         };
         let cleaned = cleaned.await;
         // If there is no room for it yet, the next backup tries again.
         let _ = self.keep_reserve().await;
+        cleaned
+    }
+
+    pub(crate) async fn clean_and_leave(
+        &self,
+        (user, catalog): (User, Catalog),
+        options: CleanOptions,
+    ) -> Result<Cleaned> {
+        let cleaned = self.clean_locked(&user, catalog, options).await;
+        user.leave().await;
         cleaned
     }
 
@@ -99,7 +109,7 @@ impl Repository {
         }
         // After the backups: one that was deleted meanwhile has its restores by now.
         let now = user.now().await?;
-        let restores = self.restores(now, &mut catalog).await?;
+        let restores = self.restores(Some(now), &mut catalog).await?;
         backups.extend(restores.running);
         // A deleted backup must not come back after a power failure, without its objects.
         self.store.sync().await?;
@@ -156,7 +166,7 @@ impl Repository {
     }
 
     /// The maps and data objects of these backups.
-    async fn referenced(&self, backups: &[Backup]) -> Result<BTreeSet<Hash>> {
+    pub(crate) async fn referenced(&self, backups: &[Backup]) -> Result<BTreeSet<Hash>> {
         let maps: BTreeMap<Hash, &String> =
             backups.iter().flat_map(|backup| backup.maps.values().map(|map| (*map, &backup.name))).collect();
         let (mut needed, mut crew) = (maps.keys().copied().collect::<BTreeSet<_>>(), crew::Crew::downloads());
@@ -172,7 +182,7 @@ impl Repository {
     }
 
     /// Paths and sizes.
-    async fn unreferenced(&self, needed: &BTreeSet<Hash>) -> Result<BTreeMap<String, u64>> {
+    pub(crate) async fn unreferenced(&self, needed: &BTreeSet<Hash>) -> Result<BTreeMap<String, u64>> {
         let mut found = BTreeMap::new();
         for directory in [MAPS, DATA] {
             for entry in self.store.list(directory).await? {
@@ -228,7 +238,7 @@ impl Repository {
     }
 }
 
-fn refusal(name: &str, error: anyhow::Error) -> anyhow::Error {
+pub(crate) fn refusal(name: &str, error: anyhow::Error) -> anyhow::Error {
     let advice = if is_damage(&error) { format!(" (`levee backup delete {name}` gives it up)") } else { String::new() };
     error.context(format!("nothing was deleted, because it is unknown what backup {name} needs{advice}"))
 }
@@ -266,8 +276,12 @@ mod tests {
     use bytes::Bytes;
     use std::sync::Arc;
 
-    /// Has room only for small files.
-    struct Full(Arc<dyn Store>);
+    /// Has room only for small files, or else rejects all.
+    struct Full(Arc<dyn Store>, bool);
+
+    fn rejection<'a>() -> Call<'a, ()> {
+        Box::pin(async { Err(Rejected("the quota is used up".into()).into()) })
+    }
 
     impl Store for Full {
         fn read<'a>(&'a self, path: &'a str, extent: Extent) -> Call<'a, Option<Vec<u8>>> {
@@ -279,11 +293,17 @@ mod tests {
         }
 
         fn write<'a>(&'a self, path: &'a str, bytes: Bytes) -> Call<'a, ()> {
-            if bytes.len() > 4096 { Box::pin(async { bail!("full") }) } else { self.0.write(path, bytes) }
+            if self.1 {
+                rejection()
+            } else if bytes.len() > 4096 {
+                Box::pin(async { bail!("full") })
+            } else {
+                self.0.write(path, bytes)
+            }
         }
 
         fn create<'a>(&'a self, path: &'a str, bytes: Bytes) -> Call<'a, ()> {
-            self.0.create(path, bytes)
+            if self.1 { rejection() } else { self.0.create(path, bytes) }
         }
 
         fn list<'a>(&'a self, directory: &'a str) -> Call<'a, Vec<Entry>> {
@@ -303,7 +323,7 @@ mod tests {
     async fn a_full_repository_without_a_reserve_is_cleaned_in_steps() {
         let dir = tempfile::tempdir().unwrap();
         let repository = Repository::at(dir.path().to_str().unwrap(), None).unwrap();
-        let repository = Repository { store: Arc::new(Full(repository.store.clone())), ..repository };
+        let repository = Repository { store: Arc::new(Full(repository.store.clone(), false)), ..repository };
         repository.initialize().await.unwrap();
         std::fs::create_dir(dir.path().join(DATA)).unwrap();
         for number in 0..100 {
@@ -315,5 +335,20 @@ mod tests {
             deleted += repository.clean(options).await.unwrap().deleted.objects;
         }
         assert_eq!(deleted, 100);
+    }
+
+    #[tokio::test]
+    async fn a_store_that_rejects_all_writes_is_cleaned_unless_somebody_holds_a_lock() {
+        let dir = tempfile::tempdir().unwrap();
+        let writable = Repository::at(dir.path().to_str().unwrap(), None).unwrap();
+        writable.initialize().await.unwrap();
+        let full = Repository { store: Arc::new(Full(writable.store.clone(), true)), ..writable.clone() };
+        writable.store.write(&format!("{DATA}{}", Hash::of(b"unused")), "unused".into()).await.unwrap();
+        let options = CleanOptions { allow_empty: true, ..CleanOptions::default() };
+        let (backup, _) = writable.enter(Purpose::Backup("v@1")).await.unwrap();
+        assert!(full.clean(options).await.unwrap_err().to_string().contains("is in use"));
+        backup.leave().await;
+        assert!(full.clean(CleanOptions::default()).await.unwrap().skipped);
+        assert_eq!(full.clean(options).await.unwrap().deleted, Amount { objects: 1, bytes: 6 });
     }
 }

@@ -26,6 +26,7 @@ extern crate levee_probe;
 mod backups;
 mod catalog;
 mod clean;
+mod clean_full;
 mod confirm;
 mod crew;
 mod description;
@@ -55,7 +56,7 @@ mod users;
 mod verify;
 mod write;
 
-pub use backups::{Inventory, Unreadable};
+pub use backups::{Inventory, Unreadable, Unrecorded};
 pub use clean::{Amount, CleanOptions, Cleaned};
 pub use key::Key;
 pub use limits::{BLOCK, REGION, REGION_BLOCKS};

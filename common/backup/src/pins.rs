@@ -97,7 +97,7 @@ impl Repository {
     }
 
     /// Reads all records, and leaves exactly their ids in the catalog.
-    pub(crate) async fn restores(&self, now: Moment, catalog: &mut Catalog) -> Result<Restores> {
+    pub(crate) async fn restores(&self, now: Option<Moment>, catalog: &mut Catalog) -> Result<Restores> {
         let (latest, listed) = tokio::try_join!(biased; self.catalog(), self.store.list(RESTORES))?;
         let known = latest.restores.into_iter().filter(|_| !mutant!("the listing of restores is trusted"));
         let ids: BTreeSet<Uuid> = listed.iter().filter_map(|entry| entry.name.parse().ok()).chain(known).collect();
@@ -109,7 +109,8 @@ impl Repository {
             let Some(store_ms) = self.modified_ms(&path).await? else { continue };
             catalog.restores.insert(id);
             let renewal = unless_damaged(self.read_json::<Renewal>(&path, MAX_MANIFEST, VERSIONS).await)?.flatten();
-            if now.is_apart(&Moment { store_ms, host_ms: renewal.and_then(|r| r.renewed_ms) }, RESTORE_STALE) {
+            let renewed = Moment { store_ms, host_ms: renewal.and_then(|r| r.renewed_ms) };
+            if now.is_some_and(|now| now.is_apart(&renewed, RESTORE_STALE)) {
                 restores.expired.push(path);
                 continue;
             }

@@ -74,7 +74,7 @@ impl Repository {
                 self.record(events.clone()).await
             };
             if alone { self.with_reserve(announce).await } else { announce().await }?;
-            user.check_others(alone).await
+            self.check_others(Some(&user), alone).await
         };
         match entered.await {
             Ok(catalog) => Ok((user, catalog)),
@@ -112,7 +112,8 @@ impl Repository {
     }
 
     /// Fails if this lock conflicts with the caller's, and removes it if it is stale. Returns its id if it is gone.
-    async fn check_lock(self, id: Uuid, now: Moment, alone: bool) -> Result<Option<Uuid>> {
+    /// Without the store's time, only the lock of an ended process is stale.
+    async fn check_lock(self, id: Uuid, now: Option<Moment>, alone: bool) -> Result<Option<Uuid>> {
         let path = path_of(id);
         let Some(store_ms) = self.modified_ms(&path).await? else { return Ok(Some(id)) };
         let mark = match self.read(&path, MAX_MARK).await {
@@ -127,7 +128,7 @@ impl Repository {
         };
         let renewed = Moment { store_ms, host_ms: mark.as_ref().ok().and_then(|mark| mark.renewed_ms) };
         let has_ended = mark.as_ref().ok().and_then(|mark| mark.process.as_ref()?.has_ended());
-        if has_ended.unwrap_or_else(|| now.is_apart(&renewed, STALE)) {
+        if has_ended.unwrap_or_else(|| now.is_some_and(|now| now.is_apart(&renewed, STALE))) {
             return self.remove(&path).await.map(|()| Some(id));
         }
         let mark = mark.context("a lock of the repository cannot be read")?;
@@ -135,26 +136,30 @@ impl Repository {
         ensure!(!alone, "the repository is in use (by {}): try again later", mark.by);
         Ok(None)
     }
-}
 
-impl User {
-    /// Returns the catalog, without the locks that are gone.
-    async fn check_others(&self, alone: bool) -> Result<Catalog> {
-        let repository = &self.repository;
-        let (now, mut catalog, listed) =
-            tokio::try_join!(biased; self.now(), repository.catalog(), repository.store.list(MARKS))?;
+    /// Fails if a lock conflicts with that of `user`. Returns the catalog, without the locks that are gone.
+    pub(crate) async fn check_others(&self, user: Option<&User>, alone: bool) -> Result<Catalog> {
+        let now = async {
+            match user {
+                Some(user) => user.now().await.map(Some),
+                None => Ok(None),
+            }
+        };
+        let (now, mut catalog, listed) = tokio::try_join!(biased; now, self.catalog(), self.store.list(MARKS))?;
         let known = catalog.locks.iter().filter(|(_, exclusive)| alone || **exclusive).map(|(id, _)| *id);
         let known = known.filter(|_| !mutant!("the listing of locks is trusted"));
         let mut others: BTreeSet<Uuid> =
             listed.iter().filter_map(|entry| entry.name.parse().ok()).chain(known).collect();
-        others.remove(&self.id);
-        let checks: Vec<_> = others.into_iter().map(|id| repository.clone().check_lock(id, now, alone)).collect();
+        others.retain(|id| user.is_none_or(|user| user.id != *id));
+        let checks: Vec<_> = others.into_iter().map(|id| self.clone().check_lock(id, now, alone)).collect();
         for gone in crew::all(checks).await?.into_iter().flatten() {
             catalog.locks.remove(&gone);
         }
         Ok(catalog)
     }
+}
 
+impl User {
     /// The store's time is that of the last renewal.
     pub async fn now(&self) -> Result<Moment> {
         let store_ms = self.repository.modified_ms(&path_of(self.id)).await?;

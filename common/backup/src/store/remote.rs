@@ -53,6 +53,13 @@ impl Remote {
             };
             drop(permit);
             let cause = describe(&error);
+            // Stores share no status for a quota, but they name it.
+            let is_over_quota = ["quota", "storagefull"].iter().any(|word| cause.to_lowercase().contains(word));
+            if (is_over_quota || error.kind() == ErrorKind::PermissionDenied)
+                && (attempt == RETRIES || !error.is_temporary())
+            {
+                return Err(super::Rejected(format!("{}: {cause}", self.location)).into());
+            }
             if attempt == RETRIES || !error.is_temporary() || cause.contains("certificate") {
                 return Err(anyhow!("{}: {cause}", self.location));
             }

@@ -115,7 +115,14 @@ pub async fn delete(repository: &Repository, names: &[SnapshotName], out: &Outpu
     for name in names {
         let so_far =
             || format!("deleted before: {}", if deleted.is_empty() { "none".into() } else { deleted.join(", ") });
-        repository.delete(&name.to_string()).await.with_context(so_far)?;
+        match repository.delete(&name.to_string()).await {
+            Err(error) if levee_backup::Unrecorded::is_of_full_store(&error) => {
+                out.note(&format!(
+                    "levee: the store accepts no record of deleting {name}: run `levee backup clean` now"
+                ));
+            }
+            done => done.with_context(so_far)?,
+        }
         deleted.push(name.to_string());
     }
     out.result(&json!({ "deleted": deleted }), || {
