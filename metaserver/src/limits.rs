@@ -202,3 +202,6 @@ pub const MAX_META_BACKUPS: usize = 1;
 
 /// How long a request for health waits for the first heartbeats to a new leader, or of a new daemon.
 pub const FIRST_REPORT_WAIT: Duration = Duration::from_secs(1);
+/// How long a promotion waits for the demoted site's confirmation, and how often it looks; below [`FORWARD_WAIT`].
+pub const DEMOTION_WAIT: Duration = Duration::from_secs(12);
+pub const DEMOTION_POLL: Duration = Duration::from_millis(20);

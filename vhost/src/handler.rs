@@ -55,6 +55,7 @@ const READ_ONLY_FEATURES: u64 = FEATURES & !CHANGES | 1 << virtio_blk::VIRTIO_BL
 #[derive(Clone)]
 pub(crate) struct Device {
     pub name: String,
+    pub is_quiet: bool,
     pub queues: u16,
     pub queue_size: u16,
     pub read_only: bool,

@@ -44,6 +44,8 @@ pub struct ServerConfig {
     pub socket: PathBuf,
     /// Who may.
     pub access: Access,
+    /// Whether ordinary connections are left out of the log.
+    pub is_quiet: bool,
     /// Queues offered.
     pub queues: u16,
     /// The largest queue accepted, a power of two.
@@ -70,6 +72,7 @@ impl ServerConfig {
         ServerConfig {
             socket: socket.into(),
             access: Access::default(),
+            is_quiet: false,
             queues: MAX_QUEUES,
             queue_size: MAX_QUEUE_SIZE,
             poll: Duration::from_micros(40),
@@ -149,6 +152,7 @@ pub async fn serve<D: BlockDevice>(device: Rc<D>, config: ServerConfig) -> Resul
     let (ended_sender, ended) = async_channel::bounded(1);
     let description = Device {
         name: config.socket.file_stem().map_or_else(String::new, |name| name.to_string_lossy().into_owned()),
+        is_quiet: config.is_quiet,
         queues: config.queues,
         queue_size: config.queue_size,
         read_only: device.is_read_only(),
@@ -245,7 +249,9 @@ fn serve_connection(stream: UnixStream, socket: &Socket, device: &Device) -> Res
     }
     let process = getsockopt(&stream, PeerCredentials).ok().map(|peer| peer.pid());
     shared.set_connected(Some(Connected { process, since: Instant::now(), started: false, can_migrate: false }));
-    limited!(shared.log, info, device = %device.name, process, "front end connected");
+    if !device.is_quiet {
+        limited!(shared.log, info, device = %device.name, process, "front end connected");
+    }
     let connection = Arc::new(OwnedFd::from(clone()?));
     let handler = Arc::new(Mutex::new(Handler::new(device.clone(), connection.clone())?));
     let end = handle_messages(stream, &connection, &handler, socket, device);
@@ -253,6 +259,7 @@ fn serve_connection(stream: UnixStream, socket: &Socket, device: &Device) -> Res
     shared.hang_up();
     shared.set_connected(None);
     match end {
+        End::Disconnected if device.is_quiet => {}
         End::Disconnected => limited!(shared.log, info, device = %device.name, "front end disconnected"),
         End::Refused(why) => {
             limited!(shared.log, warn, device = %device.name, process, "connection ended: {why}");

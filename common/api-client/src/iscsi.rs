@@ -24,12 +24,24 @@ impl MetaClient {
         self.call(Method::PUT, &format!("/v1/volumes/{name}/sharing"), Some(&SetSharing { shared })).await
     }
 
-    pub async fn target_directory(&self, node: &str, tag: &str) -> Result<TargetDirectory> {
-        self.call(Method::GET, &format!("/v1/targets/{node}?tag={tag}"), None::<&()>).await
+    pub async fn target_directory(&self, node: &str, tag: &str, load: TargetLoad) -> Result<TargetDirectory> {
+        let load = match load {
+            TargetLoad::Low => "",
+            TargetLoad::High => "&load=high",
+            TargetLoad::Full => "&load=full",
+        };
+        self.call(Method::GET, &format!("/v1/targets/{node}?tag={tag}{load}"), None::<&()>).await
     }
 
-    pub async fn set_portal(&self, node: &str, address: Option<String>) -> Result<SetPortal> {
-        self.call(Method::PUT, &format!("/v1/targets/{node}"), Some(&SetPortal { address })).await
+    pub async fn set_portal(&self, node: &str, addresses: &[String]) -> Result<SetPortal> {
+        let (address, other_addresses) = (addresses.first().cloned(), addresses.iter().skip(1).cloned().collect());
+        self.call(Method::PUT, &format!("/v1/targets/{node}"), Some(&SetPortal { address, other_addresses })).await
+    }
+
+    /// Returns the node that was proposed first.
+    pub async fn choose_target(&self, name: &str, node: &str) -> Result<String> {
+        let (path, request) = (format!("/v1/volumes/{name}/target/choose"), TargetChoice { node: node.into() });
+        self.call(Method::POST, &path, Some(&request)).await.map(|chosen: TargetChoice| chosen.node)
     }
 
     pub async fn claim_for_target(&self, name: &str, request: &ClaimForTarget) -> Result<VolumeInfo> {

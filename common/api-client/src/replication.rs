@@ -33,9 +33,14 @@ impl MetaClient {
         self.send_noting(Method::DELETE, &path, None::<&()>, &mut false).await.map(drop)
     }
 
-    /// `action`: `sync`, `demote` or `rejoin`.
+    /// `action`: `sync`, `verify`, `demote` or `rejoin`.
     pub async fn act_on_group(&self, name: &str, action: &str) -> Result<ReplicationGroup> {
         self.call(Method::POST, &format!("{GROUPS}/{name}/{action}"), None::<&()>).await
+    }
+
+    /// `action`: `adopt` or `resync`.
+    pub async fn act_on_members(&self, name: &str, action: &str, volumes: Vec<String>) -> Result<ReplicationGroup> {
+        self.call(Method::POST, &format!("{GROUPS}/{name}/{action}"), Some(&GroupVolumes { volumes })).await
     }
 
     pub async fn promote_group(&self, name: &str, request: &PromoteGroup) -> Result<ReplicationGroup> {

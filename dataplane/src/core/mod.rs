@@ -189,7 +189,8 @@ impl Core {
         let endpoint = self.standby.borrow_mut().remove(&id).unwrap_or_else(|| {
             let (name, size, view) = (opened.name.clone(), opened.size, opened.view.clone());
             let (tenure, seizures, writer) = (want.tenure, opened.seizures, opened.writer);
-            let volume = StandbyIntent { volume: id, name, tenure, size, view, seizures, writer };
+            let volume =
+                StandbyIntent { volume: id, name, tenure, size, view, seizures, writer, serial: opened.serial.clone() };
             Endpoint::new(&volume, &self.config.asks)
         });
         let volume = Volume::open(opened, want, endpoint, joined.node, links, serve, self.config.news.clone());

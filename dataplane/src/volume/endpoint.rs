@@ -51,7 +51,7 @@ impl Endpoint {
             last_writer,
             first_size: volume.size,
             clock: GlommioRuntime,
-            serial: format!("levee-{}", volume.volume),
+            serial: volume.serial.clone().unwrap_or_else(|| levee_proto::api::legacy_serial(volume.volume)),
             stats: Rc::new(IoStats::new()),
             content: content(volume),
         };
@@ -83,8 +83,10 @@ impl Endpoint {
             server.resized();
             return Ok(server);
         }
-        let news = news.clone();
+        let (news, name) = (news.clone(), socket.file_stem().unwrap_or_default().to_string_lossy());
         let config = ServerConfig {
+            // A replicator connects to private sockets and recovery points in every cycle.
+            is_quiet: name.starts_with('_') || levee_proto::api::is_point_reader(&name),
             queues: options.queues,
             poll: options.poll,
             memory: options.memory,

@@ -192,7 +192,9 @@ impl Volume {
         match self.0.endpoint.listen(socket, &self.0.options, limits, &self.0.news).await {
             Ok(_) if !self.is_wanted() => None,
             Ok(server) => {
-                info!(volume = %self.0.opened.name, epoch = %self.0.opened.epoch, "served at {}", socket.display());
+                if !levee_proto::api::is_point_reader(&self.0.opened.name) {
+                    info!(volume = %self.0.opened.name, epoch = %self.0.opened.epoch, "served at {}", socket.display());
+                }
                 self.enter(State::Serving(Some(server)));
                 None
             }

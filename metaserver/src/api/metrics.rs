@@ -48,7 +48,7 @@ fn cluster(app: &App) -> String {
             family(&mut text, "levee_volumes_failed_over", "gauge", [(String::new(), state.failed_over().len())]);
             capacity(&fullness::info(state, observed), &mut text);
             redundancy(view, &mut text);
-            volumes(state, &view.reports().collect::<Vec<_>>(), &mut text);
+            volumes(state, &view.reports().filter(|(id, _)| has_series(state, *id)).collect::<Vec<_>>(), &mut text);
             let expiries = health::credentials::seconds_left(view, &members).into_iter();
             let rows = expiries.map(|(kind, seconds)| (format!("{{kind=\"{kind}\"}}"), seconds));
             family(&mut text, "levee_credential_expiry_seconds", "gauge", rows);
@@ -256,10 +256,15 @@ fn replication(groups: &[ReplicationGroup], text: &mut String) {
 
 type OfCopies = fn(&VolumeRedundancy) -> u32;
 
+/// Each recovery point has another name, so its series would be new ones in every cycle.
+fn has_series(state: &state::State, id: levee_proto::VolumeId) -> bool {
+    state.volume(id).is_some_and(|volume| !levee_proto::api::is_point_reader(&volume.name))
+}
+
 /// Detached volumes have rows only while something is wrong with them, since there may be a million.
 fn redundancy(view: &View<'_>, text: &mut String) {
     let served = view.reports().map(|(id, _)| (id, view.redundancy(id)));
-    let all: BTreeMap<_, _> = served.chain(view.at_risk()).collect();
+    let all: BTreeMap<_, _> = served.chain(view.at_risk()).filter(|(id, _)| has_series(view.state, *id)).collect();
     let numbers: [(&str, OfCopies); 5] = [
         ("levee_chunks_below_copies", |it| it.degraded_chunks),
         ("levee_chunks_waiting", |it| it.waiting_chunks),

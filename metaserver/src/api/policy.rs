@@ -92,7 +92,9 @@ impl Policies {
         match self.get(method, route) {
             _ if path.starts_with("/raft/") => closed(Need::Member),
             Some(policy) if route == RELAY && method == Method::POST && path.split('/').nth(6) == Some("volumes") => {
-                Policy { caller: Need::User(Role::Operator), ..policy }
+                // A difference only reads, and a replicator requests one for each volume in each cycle.
+                let traffic = if path.split('/').nth(8) == Some("diff") { Traffic::Steps } else { policy.traffic };
+                Policy { caller: Need::User(Role::Operator), traffic, ..policy }
             }
             Some(policy) => policy,
             None if method == Method::GET => closed(Need::User(Role::Viewer)),

@@ -4,8 +4,11 @@ use super::call::Call;
 use super::extract::{Answer, Body, Created, Paging, Path, Query, page};
 use crate::clock::now_ms;
 use crate::error::Error;
+use crate::limits::{DEMOTION_POLL, DEMOTION_WAIT};
 use axum::http::StatusCode;
-use levee_meta_state::{DeleteGroup, Demote, OnGroup, Rejoin, SyncGroup};
+use levee_meta_state::{
+    AdoptVolumes, DeleteGroup, Demote, DemotionCheck, OnGroup, Rejoin, Resync, SyncGroup, VerifyGroup,
+};
 use levee_proto::api::*;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -97,6 +100,8 @@ pub async fn demote(call: Call, Path(name): Path<String>) -> Result<Answer<Repli
 }
 
 /// Make this site the primary of a group
+///
+/// Without `force`, the other site has to confirm that it is still demoted.
 #[utoipa::path(post, path = "/v1/replication-groups/{name}/promote", tag = "replication",
     operation_id = "promote_replication_group", request_body = PromoteGroup,
     params(("name" = String, Path, description = "The group")), responses((status = 200, body = ReplicationGroup)))]
@@ -105,6 +110,9 @@ pub async fn promote(
     Path(name): Path<String>,
     Body(request): Body<PromoteGroup>,
 ) -> Result<Answer<ReplicationGroup>, Error> {
+    if !request.force && !call.origin.is_repeated() {
+        confirm_demotion(&call, &name).await?;
+    }
     // A standby with unreadable blocks is refused, also if they were reported since the leader's last tick.
     let mut findings = Vec::new();
     crate::health::with_view(&call, |view| levee_leader::work::findings::record(view, &mut findings));
@@ -114,7 +122,61 @@ pub async fn promote(
     Ok(Answer(call.propose(OnGroup { name, request }).await?))
 }
 
-/// Make a superseded or suspended site the standby
+async fn confirm_demotion(call: &Call, name: &str) -> Result<(), Error> {
+    call.barrier.pass().await?;
+    let mut check = DemotionCheck::default();
+    let passed = async {
+        while !call.replicated.read(|state| check.is_passed(state, name)) {
+            tokio::time::sleep(DEMOTION_POLL).await;
+        }
+    };
+    let why = format!(
+        "the other site does not confirm that group '{}' is still demoted: check both replicators and the link, or add \
+         --force if that site has not been promoted again",
+        shown_name(name)
+    );
+    tokio::time::timeout(DEMOTION_WAIT, passed).await.map_err(|_| Error::new(ProblemKind::Conflict, why))
+}
+
+/// Compare the data of both sites by checksums
+///
+/// The replicators do that between their cycles, and `verification` has the progress and the result.
+#[utoipa::path(post, path = "/v1/replication-groups/{name}/verify", tag = "replication",
+    operation_id = "verify_replication_group",
+    params(("name" = String, Path, description = "The group")), responses((status = 200, body = ReplicationGroup)))]
+pub async fn verify(call: Call, Path(name): Path<String>) -> Result<Answer<ReplicationGroup>, Error> {
+    Ok(Answer(call.propose(OnGroup { name, request: VerifyGroup }).await?))
+}
+
+/// Overwrite what differs in volumes of the standby
+///
+/// The next transfer compares all their blocks by checksums.
+#[utoipa::path(post, path = "/v1/replication-groups/{name}/resync", tag = "replication",
+    operation_id = "resync_replicated_volumes", request_body = GroupVolumes,
+    params(("name" = String, Path, description = "The group")), responses((status = 200, body = ReplicationGroup)))]
+pub async fn resync(
+    call: Call,
+    Path(name): Path<String>,
+    Body(request): Body<GroupVolumes>,
+) -> Result<Answer<ReplicationGroup>, Error> {
+    Ok(Answer(call.propose(OnGroup { name, request: Resync(request.volumes) }).await?))
+}
+
+/// Make existing volumes of this site the standbys of the primary's
+///
+/// They must be listed in `missing`. Their present data is kept in the snapshots that `unshipped` names.
+#[utoipa::path(post, path = "/v1/replication-groups/{name}/adopt", tag = "replication",
+    operation_id = "adopt_replicated_volumes", request_body = GroupVolumes,
+    params(("name" = String, Path, description = "The group")), responses((status = 200, body = ReplicationGroup)))]
+pub async fn adopt(
+    call: Call,
+    Path(name): Path<String>,
+    Body(request): Body<GroupVolumes>,
+) -> Result<Answer<ReplicationGroup>, Error> {
+    Ok(Answer(call.propose(OnGroup { name, request: AdoptVolumes(request.volumes) }).await?))
+}
+
+/// Make a superseded, contested or suspended site the standby
 ///
 /// Its present data is kept in the snapshots that `unshipped` names.
 #[utoipa::path(post, path = "/v1/replication-groups/{name}/rejoin", tag = "replication",

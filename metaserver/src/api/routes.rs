@@ -175,6 +175,9 @@ fn of_replication(registry: &mut Registry) {
         replication::demote     User(Operator), Closed, Leader, Ordinary;
         replication::promote    User(Operator), Closed, Leader, Ordinary;
         replication::rejoin     User(Operator), Closed, Leader, Ordinary;
+        replication::verify     User(Operator), Closed, Leader, Ordinary;
+        replication::resync     User(Operator), Closed, Leader, Ordinary;
+        replication::adopt      User(Operator), Closed, Leader, Ordinary;
         replication::test       User(Operator), Closed, Leader, Ordinary;
         replicator::work        User(Viewer),   Closed, Leader, Ordinary;
         replicator::step        User(Operator), Closed, Leader, Steps;
@@ -190,6 +193,7 @@ fn of_iscsi(registry: &mut Registry) {
         initiators::share         User(Operator), Names(&[]), Leader, Ordinary;
         targets::directory        User(Admin),    Closed,     Leader, Ordinary;
         targets::set_portal       User(Admin),    Closed,     Leader, Ordinary;
+        targets::choose           User(Admin),    Reserved,   Leader, Steps;
         targets::claim            User(Admin),    Reserved,   Leader, Steps;
         targets::release          User(Admin),    Reserved,   Leader, Steps;
         targets::set_reservations User(Admin),    Reserved,   Leader, Steps;

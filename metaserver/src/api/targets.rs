@@ -17,6 +17,9 @@ use utoipa::IntoParams;
 pub struct Known {
     /// The tag of the last response. The volumes are left out if they are unchanged.
     tag: Option<String>,
+    /// How many further sessions the target can take.
+    #[param(inline)]
+    load: Option<TargetLoad>,
 }
 
 /// Read what the iSCSI target of a node has to know, with all CHAP secrets
@@ -30,7 +33,10 @@ pub async fn directory(
 ) -> Result<Answer<TargetDirectory>, Error> {
     call.barrier.pass().await?;
     let id = call.replicated.read(|state| state.node_id(&node))?;
-    call.observed(|observed, now| observed.targets.insert(id, now));
+    call.observed(|observed, now| {
+        observed.targets.insert(id, now);
+        observed.target_loads.insert(id, known.load.unwrap_or_default());
+    });
     Ok(Answer(with_view(&call, |view| directory_of(view, id, known.tag))))
 }
 
@@ -48,6 +54,8 @@ fn directory_of(view: &View<'_>, node: NodeId, known: Option<String>) -> TargetD
             down: is_down || is_isolated,
             takes_volumes: view.has_room(node) && view.state.takes_volumes(node) && !silent && !is_isolated,
             silent,
+            other_addresses: view.state.node(node).map(|node| node.other_portals.clone()).unwrap_or_default(),
+            load: Some(view.observed.target_loads.get(&node).copied().unwrap_or_default()),
         }
     });
     let volumes = (known.as_ref() != Some(&tag)).then_some(volumes);
@@ -66,6 +74,25 @@ pub async fn set_portal(
     let node = call.replicated.read(|state| state.node_id(&node))?;
     call.propose(OnNode { node, request: request.clone() }).await?;
     Ok(Answer(request))
+}
+
+/// Agree on the iSCSI target that is to claim a volume
+///
+/// Targets that ask at about the same time all get the first one's proposal.
+#[utoipa::path(post, path = "/v1/volumes/{name}/target/choose", tag = "iscsi", operation_id = "choose_target",
+    request_body = TargetChoice, params(("name" = String, Path, description = "The volume")),
+    responses((status = 200, body = TargetChoice)))]
+pub async fn choose(
+    call: Call,
+    Path(name): Path<String>,
+    Body(request): Body<TargetChoice>,
+) -> Result<Answer<TargetChoice>, Error> {
+    call.barrier.pass().await?;
+    let ids =
+        call.replicated.read(|state| Ok::<_, Problem>((state.volume_named(&name)?.id, state.node_id(&request.node)?)));
+    let (volume, proposed) = ids?;
+    let chosen = call.observed(|observed, now| observed.target_choices.choose(volume, proposed, now));
+    Ok(Answer(TargetChoice { node: with_view(&call, |view| view.name(chosen)) }))
 }
 
 /// Attach a volume for an iSCSI target
@@ -108,7 +135,9 @@ pub async fn release(
     Path(name): Path<String>,
     Body(request): Body<ReleaseFromTarget>,
 ) -> Result<Answer<VolumeInfo>, Error> {
-    change(&call, OnVolume { name, request }).await
+    let released: Answer<VolumeInfo> = change(&call, OnVolume { name, request }).await?;
+    call.observed(|observed, _| observed.target_choices.forget(released.0.id));
+    Ok(released)
 }
 
 /// Store the persistent reservations of a volume, as its iSCSI target

@@ -12,8 +12,8 @@ use crate::health;
 use crate::limits::{MAX_SERVED, REPORT_LOOK, VERDICT_WAIT};
 use axum::http::StatusCode;
 use levee_meta_state::{
-    Attach, AttachAndKeep, DetachTenure, KEPT_ATTACHMENTS, AttachTemporarily, Change, Command, DeleteVolume, Detach, DetachOwned, EndJob, Flatten, OWNERS, OnVolume,
-    Operation, RecoverEpochs, State, TrashVolume,
+    Attach, AttachAndKeep, AttachTemporarily, Change, Command, DeleteVolume, Detach, DetachOwned, DetachTenure, EndJob,
+    Flatten, KEPT_ATTACHMENTS, OWNERS, OnVolume, Operation, RecoverEpochs, State, TrashVolume,
 };
 use levee_proto::NodeId;
 use levee_proto::api::*;
@@ -278,7 +278,8 @@ pub async fn detach(
     if (forced.tenure.is_some() && forced.owner.is_some()) || (forced.tenure.is_none() && forced.unless_kept) {
         return Err(Error::new(ProblemKind::Invalid, "'tenure' excludes 'owner', and 'unless_kept' needs 'tenure'"));
     }
-    let of_tenure = forced.tenure.map(|tenure| DetachTenure { name: name.clone(), tenure, unless_kept: forced.unless_kept });
+    let of_tenure =
+        forced.tenure.map(|tenure| DetachTenure { name: name.clone(), tenure, unless_kept: forced.unless_kept });
     if !forced.force {
         call.barrier.pass().await?;
         let volume = once_reported(&call, &name).await?;

@@ -28,7 +28,9 @@ use crate::projects::manage::{DeleteProject, SetQuotas};
 use crate::projects::usage::RecordUsage;
 use crate::replication::give_up::GiveUpPoints;
 use crate::replication::groups::{DeleteGroup, OnGroup, SyncGroup};
+use crate::replication::members::AdoptVolumes;
 use crate::replication::roles::{Demote, Rejoin};
+use crate::replication::verify::{Resync, VerifyGroup};
 use crate::security::audit::{Audit, Audited};
 use crate::security::authorities::{ChangeTrust, Secure};
 use crate::security::certificates::{Certify, Invite};
@@ -50,11 +52,11 @@ use crate::volumes::flatten::Flatten;
 use crate::volumes::images::DeleteImage;
 use crate::volumes::initiators::{Allow, Disallow};
 use crate::volumes::jobs::{CleanUpJob, EndJob};
+use crate::volumes::kept::{AttachAndKeep, DetachTenure};
 use crate::volumes::migration::BeginMigration;
 use crate::volumes::qos::{DeleteVolumeType, SetProjectQos, UpdateVolumeType};
 use crate::volumes::reassign::Reassign;
 use crate::volumes::storage::{SetTypeStorage, StepStorageChange};
-use crate::volumes::kept::{AttachAndKeep, DetachTenure};
 use crate::volumes::temporary::{AttachTemporarily, DetachOwned};
 use crate::volumes::trash::{EvictTrash, InTrash, TrashVolume, TrashVolumes};
 use crate::volumes::unused::{AttachRepair, DetachRepair};
@@ -237,6 +239,9 @@ commands! {
     ExpireRelocations(ExpireRelocations),
     AttachAndKeep(AttachAndKeep),
     DetachTenure(DetachTenure),
+    VerifyGroup(OnGroup<VerifyGroup>),
+    Resync(OnGroup<Resync>),
+    AdoptVolumes(OnGroup<AdoptVolumes>),
     ;
     CancelRebalance,
     ConfirmNodes,

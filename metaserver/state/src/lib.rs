@@ -64,10 +64,11 @@ pub use gateway_calls::Of;
 pub use keyed::{Keyed, is_valid_key};
 pub use machine::{
     Answer, CALLERS, CLOCK_CORRECTION, CONDITIONS, Change, Chunk, Decider, Decision, Disk, Doubt, FIRST_LEVEL,
-    FreeSpace, Frozen, Group, HISTORIES, History, IoPools, Key, LEVEL, LocalPass, META_BACKUPS, MOBILITY, MapSummary,
-    Member, NODE_FEATURES, Node, Note, OVERCOMMIT, OWNERS, KEPT_ATTACHMENTS, OnNode, OnSnapshot, OnVolume, Operation, Outcome, OwnedKey,
-    Parent, Placing, Pool, PoolLimits, ProjectKey, ProviderKey, RESTORE_SOURCES, Revision, SPREAD, STREAMS, Scheduled,
-    Snapshot, Stage, State, StorageChange, TENANTS, Thing, Volume, VolumeAttachment, VolumeCondition, VolumeKey,
+    FreeSpace, Frozen, Group, HISTORIES, History, IoPools, KEPT_ATTACHMENTS, Key, LEVEL, LocalPass, META_BACKUPS,
+    MOBILITY, MapSummary, Member, NODE_FEATURES, Node, Note, OVERCOMMIT, OWNERS, OnNode, OnSnapshot, OnVolume,
+    Operation, Outcome, OwnedKey, Parent, Placing, Pool, PoolLimits, ProjectKey, ProviderKey, RESTORE_SOURCES,
+    Revision, SPREAD, STREAMS, Scheduled, Snapshot, Stage, State, StorageChange, TENANTS, Thing, Volume,
+    VolumeAttachment, VolumeCondition, VolumeKey,
 };
 pub use placement::balance_plan::{Bounds, Subject, Weights};
 pub use placement::choose_disks::lacks_room;
@@ -86,7 +87,10 @@ pub use projects::manage::{DeleteProject, SetQuotas};
 pub use projects::usage::{Reading, RecordUsage};
 pub use replication::give_up::{GiveUpPoints, HeldPoints};
 pub use replication::groups::{DeleteGroup, OnGroup, SyncGroup};
+pub use replication::members::AdoptVolumes;
+pub use replication::peer::DemotionCheck;
 pub use replication::roles::{Demote, Rejoin};
+pub use replication::verify::{Resync, VerifyGroup};
 pub use security::audit::{Audit, Audited};
 pub use security::authorities::{ChangeTrust, Secure};
 pub use security::certificates::{Certify, Invite, Proof};
@@ -109,12 +113,12 @@ pub use volumes::flatten::Flatten;
 pub use volumes::images::DeleteImage;
 pub use volumes::initiators::{Allow, Disallow};
 pub use volumes::jobs::{CleanUpJob, EndJob};
+pub use volumes::kept::{AttachAndKeep, DetachTenure};
 pub use volumes::migration::BeginMigration;
 pub use volumes::qos::{DeleteVolumeType, SetProjectQos, UpdateVolumeType};
 pub use volumes::reassign::{Reassign, Reassignment};
 pub use volumes::restore::RestoreReports;
 pub use volumes::storage::{SetTypeStorage, StepStorageChange};
-pub use volumes::kept::{AttachAndKeep, DetachTenure};
 pub use volumes::temporary::{AttachTemporarily, DetachOwned};
 pub use volumes::trash::{EvictTrash, Eviction, InTrash, TrashVolume, TrashVolumes};
 pub use volumes::unused::{AttachRepair, DetachRepair};

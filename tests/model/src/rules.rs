@@ -101,6 +101,7 @@ rules! {
         "a reader whose chunk or pack was deleted starts over with a new map"
     SuccessorIsKept "successor-is-kept" "H18" "a successor is never freed, since its tombstones hide the pack"
     FinalPointFirst "final-point-first" "-" "a planned promotion needs the final recovery point of this term"
+    PromotionAsksPeer "promotion-asks-peer" "-" "a planned promotion needs the other site to be still demoted"
     DemotedIsClosed "demoted-is-closed" "-" "a demoted site accepts no writes"
     PromoteToPoint "promote-to-point" "-" "a promotion returns a standby to its newest recovery point"
     PromotionFences "promotion-fences" "-" "a promotion ends the transfer that the site was receiving"

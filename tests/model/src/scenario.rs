@@ -226,6 +226,7 @@ pub const MUTANTS: &[Mutant] = &[
     off(Rule::ReplacedIsNotEmpty, "packs"),
     off(Rule::SuccessorIsKept, "packs-discard"),
     off(Rule::FinalPointFirst, "sites"),
+    off(Rule::PromotionAsksPeer, "sites"),
     off(Rule::DemotedIsClosed, "sites"),
     off(Rule::PromoteToPoint, "sites"),
     off(Rule::PromotionFences, "sites"),

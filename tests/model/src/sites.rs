@@ -138,7 +138,11 @@ impl Sites {
             Action::DropOldPoints => sends || own.role == Role::Standby && received.is_none(),
             Action::LearnTerm => other.term > own.term,
             Action::Demote => own.role == Role::Primary,
-            Action::Promote => may_promote && own.role == Role::Standby && own.points.last().is_some_and(is_final),
+            Action::Promote => {
+                // A forced promotion of the demoted site undoes its demotion.
+                let is_undone = other.term > own.term && self.rules.on(Rule::PromotionAsksPeer);
+                may_promote && own.role == Role::Standby && own.points.last().is_some_and(is_final) && !is_undone
+            }
             Action::PromoteByForce => may_promote,
             Action::Rejoin => own.role == Role::Superseded,
         }
@@ -204,9 +208,7 @@ impl Sites {
         own.term += if usize::from(own.term % 2) == site { 1 } else { 2 };
         (own.role, state.promotions) = (Role::Primary, state.promotions + 1);
         let (own, other) = (&state.sites[site], &state.sites[1 - site]);
-        // The other site may have been promoted by force, and has then given up this guarantee.
-        let is_complete = !is_planned || own.data == other.data || other.term + 1 != own.term;
-        state.require(is_complete, Invariant::I14);
+        state.require(!is_planned || own.data == other.data, Invariant::I14);
     }
 }
 

@@ -123,6 +123,7 @@ fn reader_of(parent: ParentInfo) -> OpenedVolume {
         writer: None,
         salvage: None,
         confirm_reads: false,
+        serial: None,
     }
 }
 

@@ -149,6 +149,12 @@ pub const FORMATS: &[Format] = &[
     in_file!("backup-lock", released: 1, "common/backup/src/users.rs", ["Mark"]),
     in_file!("diff-stream", released: 1, "tools/host/src/transfer/stream.rs", ["MAGIC", "Header", "Record", "RECORD"]),
     Format {
+        name: "pack-index-copies",
+        version: Fixed(1),
+        released: 0,
+        roots: &[Named("dataplane/core/src/pack/header.rs", &["HAS_INDEX_COPIES"])],
+    },
+    Format {
         name: "replication",
         version: Constant("tools/replication/src/messages.rs", "FORMAT"),
         released: 1,

@@ -5,6 +5,7 @@ use levee_export::{Command, Disk, Outcome};
 use levee_proto::VolumeId;
 use levee_proto::api::{ExportedVolume, InitiatorAccess, Reservations};
 use std::collections::HashMap;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::rc::Rc;
 use tokio::sync::oneshot;
@@ -14,13 +15,28 @@ use tokio::sync::oneshot;
 pub struct Directory {
     /// By the names of their targets.
     pub volumes: Rc<HashMap<String, ExportedVolume>>,
-    /// The addresses of all targets, this one's first.
-    pub portals: Vec<String>,
+    /// The addresses of each target, this one's first. The first address of a target stands for it.
+    pub portals: Vec<Vec<String>>,
 }
 
 impl Directory {
     pub fn access(&self, target: &str, initiator: &str) -> Option<&InitiatorAccess> {
         self.volumes.get(target)?.initiators.iter().find(|access| access.name == initiator)
+    }
+
+    /// The address of another target on the network of `local`, which is the one with the longest common prefix.
+    pub fn nearest<'a>(&'a self, portal: &'a str, local: IpAddr) -> &'a str {
+        let bits = |ip: IpAddr| match ip {
+            IpAddr::V4(ip) => ip.to_ipv6_mapped().to_bits(),
+            IpAddr::V6(ip) => ip.to_bits(),
+        };
+        let distance = |address: &&String| {
+            address
+                .parse::<SocketAddr>()
+                .map_or(u32::MAX, |it| u128::BITS - (bits(it.ip()) ^ bits(local)).leading_zeros())
+        };
+        let addresses = self.portals.iter().find(|addresses| addresses[0] == portal);
+        addresses.and_then(|addresses| addresses.iter().min_by_key(distance)).map_or(portal, String::as_str)
     }
 
     /// The targets that an initiator may use, in order of their names.
@@ -40,8 +56,8 @@ pub trait Cluster {
     /// Waits briefly for a directory that is newer than the call. Strangers cause this, so calls must share requests.
     fn refresh(&self) -> Answer<'_, ()>;
 
-    /// The address of another target that is to serve the volume, if that is known. It changes nothing, because
-    /// strangers cause it.
+    /// The address of another target that is to serve the volume, if that is known. It claims nothing, because
+    /// unauthenticated clients cause it.
     fn locate<'a>(&'a self, volume: &'a ExportedVolume) -> Answer<'a, Option<String>>;
 
     /// The address of another target that responds, for a volume that this one cannot serve.

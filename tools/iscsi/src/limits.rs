@@ -6,6 +6,8 @@ use std::time::Duration;
 pub const WINDOW: u32 = 64;
 /// Longest read or write, bytes. With [`WINDOW`], it bounds the memory of a session.
 pub const MAX_TRANSFER: usize = 1 << 20;
+/// Longest read of an initiator that ignores that limit, bytes. A session executes one such read at a time.
+pub const MAX_LONG_READ: usize = 32 << 20;
 /// Most data in one PDU of an initiator that has logged in, and in one of the login, bytes.
 pub const MAX_SEGMENT: usize = 256 << 10;
 pub const LOGIN_SEGMENT: usize = 8192;
@@ -18,8 +20,10 @@ pub const MAX_DISCOVERY_STEPS: usize = 4096;
 pub const MAX_UNSENT: usize = 1 << 20;
 /// Requests of a session outside its window that may be pending: task management, and immediate commands.
 pub const MAX_IMMEDIATE: usize = 16;
-/// Sessions of one initiator with one volume. Older ones are closed.
-pub const MAX_PATHS: usize = 8;
+/// Sessions of one initiator with one volume: one for each listed portal. Older ones are closed.
+pub const MAX_PATHS: usize = levee_proto::api::MAX_LISTED_PORTALS;
+/// Authenticated logins beyond the limit of sessions, which replace a session or are about to be refused.
+pub const MAX_SURPLUS_LOGINS: usize = 128;
 /// Aborted reads of a volume that may still be at its gateway. Further aborts wait for their reads.
 pub const MAX_ABANDONED_READS: usize = 1024;
 /// While writes of so many bytes are set aside, further writes wait before they start.

@@ -7,9 +7,10 @@ use levee_proto::api::{ByteRange, TransferPlan};
 use std::collections::VecDeque;
 use uuid::Uuid;
 
-const BLOCK: u64 = BLOCK_SIZE as u64;
+pub const BLOCK: u64 = BLOCK_SIZE as u64;
 
 /// What remains to be sent of one volume. Runs of data are yet to be read.
+#[derive(Default)]
 pub struct Remaining(VecDeque<Run>);
 
 impl Remaining {
@@ -35,13 +36,24 @@ impl Remaining {
         self.0.is_empty()
     }
 
+    pub fn start(&self) -> Option<u64> {
+        self.0.front().map(|run| run.bounds().0)
+    }
+
     /// The next runs, with at most `limit` bytes of data, but at least one block.
     pub fn take(&mut self, limit: u64) -> Vec<Run> {
+        self.take_below(u64::MAX, limit)
+    }
+
+    /// The same without data from `end` on, which is a multiple of the block size.
+    pub fn take_below(&mut self, end: u64, limit: u64) -> Vec<Run> {
         let (mut runs, mut room) = (Vec::new(), limit.clamp(BLOCK, MAX_BATCH_BYTES) / BLOCK * BLOCK);
         while room > 0
+            && self.start().is_some_and(|start| start < end)
             && let Some(mut run) = self.0.pop_front()
         {
             if let Run::Data(offset, length) = run {
+                room = room.min(end - offset);
                 if length > room {
                     self.0.push_front(Run::Data(offset + room, length - room));
                     run = Run::Data(offset, room);
@@ -81,7 +93,7 @@ pub fn fill(key: Uuid, runs: &[Run], read: &[u8]) -> Batch {
     batch
 }
 
-fn push(runs: &mut Vec<Run>, run: Run) {
+pub fn push(runs: &mut Vec<Run>, run: Run) {
     match (runs.last_mut(), run) {
         (Some(Run::Data(start, length)), Run::Data(at, more))
         | (Some(Run::Zeros(start, length)), Run::Zeros(at, more))
@@ -117,7 +129,7 @@ mod tests {
 
     #[test]
     fn a_resumed_full_copy_covers_the_rest_of_a_larger_volume() {
-        let plan = TransferPlan { key: Uuid::nil(), is_full: true, zero_to: 12 * B, complete: 2 * B };
+        let plan = TransferPlan { key: Uuid::nil(), is_full: true, zero_to: 12 * B, complete: 2 * B, compares: false };
         let mut rest = Remaining::new(&[(B..5 * B).into(), (7 * B..99 * B).into()], 8 * B, &plan);
         assert_eq!(rest.take(2 * B), [Data(2 * B, 2 * B)]);
         assert_eq!(rest.take(9 * B), [Data(4 * B, B), Zeros(5 * B, 2 * B), Data(7 * B, B), Zeros(8 * B, 4 * B)]);

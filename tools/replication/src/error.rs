@@ -8,6 +8,8 @@ pub type Result<T> = std::result::Result<T, Error>;
 pub enum ErrorKind {
     /// The next session may succeed.
     Failed,
+    /// The cluster has refused a step, which has had no effect.
+    Refused,
     /// A volume has responded with an I/O error.
     Io,
     /// The replicator is stopping.

@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 mod batches;
+mod checksums;
 mod error;
 mod messages;
 mod ports;
@@ -12,9 +13,10 @@ mod receiver;
 mod sender;
 mod session;
 mod transfer;
+mod verify;
 
 pub use error::{Error, ErrorKind, Result};
-pub use messages::{Batch, FORMAT, MAX_BATCH_BYTES, Message, Run};
+pub use messages::{Batch, FORMAT, MAX_BATCH_BYTES, Message, OLDEST_FORMAT, Run};
 pub use ports::{Connector, Disk, Link, Site};
 pub use receiver::receive;
 pub use sender::send;

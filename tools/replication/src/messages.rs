@@ -1,11 +1,13 @@
 //! What two replicators send each other. The sender's messages but `Data` each get one response.
 
-use levee_proto::api::{Greeting, Offer, ReplicationSettings, SiteState, TransferPlan};
+use levee_proto::api::{Greeting, MissingVolume, Offer, ReplicationSettings, SiteState, TransferPlan};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// The version of these messages.
-pub const FORMAT: u32 = 1;
+/// The version of these messages. Those of version 2 go only to a site whose state or plan shows that it knows them.
+pub const FORMAT: u32 = 2;
+/// The version that opens a connection. Release 0.3.0 refuses any other.
+pub const OLDEST_FORMAT: u32 = 1;
 /// Data in one batch.
 pub const MAX_BATCH_BYTES: u64 = 2 << 20;
 
@@ -30,6 +32,34 @@ pub enum Message {
     Done,
     /// The session ends for this reason.
     Failed(String),
+    /// Precedes the plans: the transfer goes on without these volumes.
+    Missing(Vec<MissingVolume>),
+    /// Requests the checksums of a volume from an offset on. In a transfer, everything below it has been sent.
+    Checksum {
+        key: Uuid,
+        from: u64,
+    },
+    Checksums(Checksums),
+}
+
+impl Message {
+    /// What the link carries beside the JSON.
+    pub fn data(&mut self) -> Option<&mut Vec<u8>> {
+        match self {
+            Message::Data(Batch { data, .. }) | Message::Checksums(Checksums { data, .. }) => Some(data),
+            _ => None,
+        }
+    }
+}
+
+/// The blocks that are not zero in a part of a volume.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Checksums {
+    /// Where the part ends; absent at the end of the volume.
+    pub end: Option<u64>,
+    /// For each block in order: its offset as a little-endian `u64`, and the first 16 bytes of its SHA-256.
+    #[serde(skip)]
+    pub data: Vec<u8>,
 }
 
 /// Changes of one volume, in ascending order.

@@ -3,7 +3,7 @@
 use crate::error::Result;
 use crate::messages::{Batch, Message};
 use levee_proto::Version;
-use levee_proto::api::{ByteRange, GroupProgress, ReplicatorRequest};
+use levee_proto::api::{ByteRange, DataMap, GroupProgress, ReplicatorRequest};
 use std::time::Duration;
 
 /// The replicator's own cluster. Volumes are named as in the API, and snapshots `VOLUME@NAME`.
@@ -34,6 +34,9 @@ pub trait Site {
 
     /// Where an attached snapshot may hold data, in order.
     fn mapped(&self, snapshot: &str, size: u64) -> impl Future<Output = Result<Vec<ByteRange>>>;
+
+    /// The same for a served volume too, in a part of any length that begins at `offset`.
+    fn map_page(&self, name: &str, offset: u64) -> impl Future<Output = Result<DataMap>>;
 
     /// Connects to the present attachment of a volume or snapshot, once that is served.
     fn open(&self, name: &str) -> impl Future<Output = Result<Self::Disk>>;

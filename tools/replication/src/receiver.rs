@@ -1,12 +1,13 @@
 //! The standby's side of a session.
 
 use crate::batches::check;
-use crate::error::{Error, Result};
+use crate::checksums::Scan;
+use crate::error::{Error, ErrorKind, Result};
 use crate::messages::{Batch, Message};
 use crate::ports::{Disk, Link, Site};
 use crate::session::{Session, next, one_line, unexpected, while_linked};
 use levee_probe::mutant;
-use levee_proto::api::{GroupProgress, Offer, ReplicatorStep};
+use levee_proto::api::{GroupProgress, MissingVolume, Offer, ReplicatorStep};
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -17,9 +18,12 @@ const RECORD_PROGRESS: Duration = Duration::from_millis(250);
 pub async fn receive(site: &impl Site, link: &impl Link) -> Result<()> {
     let outcome = async {
         let Message::Hello(greeting) = next(link).await? else { return Err(unexpected()) };
-        let (id, node) = (greeting.group, site.node().into());
+        let (id, node, has_protocol_2) = (greeting.group, site.node().into(), greeting.state.has_protocol_2());
         match Session::begin(site, id, ReplicatorStep::Accept { node, greeting }).await? {
-            (Some(session), group) => session.run(while_linked(link, follow(&session, link, group))).await,
+            (Some(session), group) => {
+                let may_omit = has_protocol_2 && group.state.has_protocol_2();
+                session.run(while_linked(link, follow(&session, link, group, may_omit))).await
+            }
             (None, group) => link.send(Message::Welcome(group.state)).await,
         }
     };
@@ -30,12 +34,30 @@ pub async fn receive(site: &impl Site, link: &impl Link) -> Result<()> {
     outcome
 }
 
-async fn follow<S: Site>(session: &Session<'_, S>, link: &impl Link, group: GroupProgress) -> Result<()> {
+/// `may_omit`: both sites can go on without a volume that this one cannot create.
+async fn follow<S: Site>(
+    session: &Session<'_, S>,
+    link: &impl Link,
+    group: GroupProgress,
+    may_omit: bool,
+) -> Result<()> {
     // The last session may have committed a point, which then is the base.
     link.send(Message::Welcome(session.until_sealed(group).await?.state)).await?;
+    let mut verified: Option<Writer<S::Disk>> = None;
     loop {
-        match next(link).await? {
-            Message::Begin(offer) => receive_point(session, link, offer).await?,
+        let (message, last) = (next(link).await?, verified.take());
+        match message {
+            Message::Checksum { key, from } => {
+                let group = session.step(ReplicatorStep::Look).await?;
+                let mut volume = Writer::switch(last, session, &group, key).await?;
+                volume.respond(session, link, from).await?;
+                verified = Some(volume);
+                continue;
+            }
+            Message::Begin(offer) => {
+                drop(last);
+                receive_point(session, link, offer, may_omit).await?;
+            }
             Message::Confirm { point, age_ms, settings } => {
                 let at_ms = time_before(session, age_ms).await?;
                 session.step(ReplicatorStep::Confirm { point, at_ms, settings: Some(settings) }).await?;
@@ -50,29 +72,41 @@ async fn time_before<S: Site>(session: &Session<'_, S>, age_ms: u64) -> Result<u
     Ok(session.step(ReplicatorStep::Look).await?.now_ms.saturating_sub(age_ms))
 }
 
-async fn receive_point<S: Site>(session: &Session<'_, S>, link: &impl Link, offer: Offer) -> Result<()> {
-    match_volumes(session, &offer).await?;
+async fn receive_point<S: Site>(
+    session: &Session<'_, S>,
+    link: &impl Link,
+    mut offer: Offer,
+    may_omit: bool,
+) -> Result<()> {
+    let missing = match_volumes(session, &offer, may_omit).await?;
+    offer.volumes.retain(|volume| missing.iter().all(|missing| missing.key != volume.key));
+    if let Some(reason) = missing.first().map(|first| first.reason.clone()) {
+        link.send(Message::Missing(missing)).await?;
+        // A planned switch must lose nothing.
+        if offer.volumes.is_empty() || offer.is_final && !mutant!("a final point may lack a volume") {
+            return Err(Error::failed(reason));
+        }
+    }
     let point = offer.point;
     let group = session.step(ReplicatorStep::Begin { offer }).await?;
     link.send(Message::Plans(group.plans.clone())).await?;
     let mut writer: Option<Writer<S::Disk>> = None;
     let age_ms = loop {
-        let batch = match next(link).await? {
-            Message::Data(batch) => batch,
+        match next(link).await? {
+            Message::Data(batch) => {
+                let current = Writer::switch(writer.take(), session, &group, batch.key).await?;
+                writer.insert(current).write(session, batch).await?;
+            }
+            Message::Checksum { key, from } => {
+                let current = Writer::switch(writer.take(), session, &group, key).await?;
+                let current = writer.insert(current);
+                current.complete = current.complete.max(from.min(current.size));
+                current.record_if_due(session).await?;
+                current.respond(session, link, from).await?;
+            }
             Message::Commit { age_ms } => break age_ms,
             _ => return Err(unexpected()),
-        };
-        let mut current = match writer.take() {
-            Some(same) if same.key == batch.key => same,
-            other => {
-                if let Some(mut finished) = other {
-                    finished.record(session).await?;
-                }
-                Writer::open(session, &group, batch.key).await?
-            }
-        };
-        current.write(session, batch).await?;
-        writer = Some(current);
+        }
     };
     drop(writer);
     let at_ms = time_before(session, age_ms).await?;
@@ -83,21 +117,31 @@ async fn receive_point<S: Site>(session: &Session<'_, S>, link: &impl Link, offe
     session.step(ReplicatorStep::Delivered { point, sent_bytes: 0 }).await.map(drop)
 }
 
-/// Gives the standby the volumes of the offer, and no others.
-async fn match_volumes<S: Site>(session: &Session<'_, S>, offer: &Offer) -> Result<()> {
-    let own = session.step(ReplicatorStep::Look).await?.volumes;
-    for volume in own.iter().filter(|own| offer.volumes.iter().all(|offered| offered.key != own.key)) {
+/// Gives the standby the volumes of the offer, and no others. Returns those that it cannot create.
+async fn match_volumes<S: Site>(session: &Session<'_, S>, offer: &Offer, may_omit: bool) -> Result<Vec<MissingVolume>> {
+    let (group, mut missing) = (session.step(ReplicatorStep::Look).await?, Vec::new());
+    for volume in group.volumes.iter().filter(|own| offer.volumes.iter().all(|offered| offered.key != own.key)) {
         session.step(ReplicatorStep::Dismiss { key: volume.key }).await?;
     }
     for offered in &offer.volumes {
-        if !own.iter().any(|own| own.key == offered.key && own.size >= offered.size) {
-            session.step(ReplicatorStep::Adopt { volume: offered.clone(), copies: offer.settings.copies }).await?;
+        let own = group.volumes.iter().find(|own| own.key == offered.key);
+        if own.is_some_and(|own| own.size >= offered.size) {
+            continue;
+        }
+        match session.step(ReplicatorStep::Adopt { volume: offered.clone(), copies: offer.settings.copies }).await {
+            Err(error) if may_omit && own.is_none() && error.kind == ErrorKind::Refused => {
+                // Commands in backquotes would be completed with the address of the site that shows them.
+                let (name, reason) = (offered.name.clone(), one_line(&error).replace('`', "\""));
+                missing.push(MissingVolume { key: offered.key, name, encrypted: offered.encrypted, reason });
+            }
+            adopted => drop(adopted?),
         }
     }
-    Ok(())
+    session.note_missing(&group.missing, missing.clone()).await?;
+    Ok(missing)
 }
 
-/// Writes one volume of a transfer.
+/// Writes one volume of a transfer, and computes its checksums. A volume's socket takes only one connection.
 struct Writer<D> {
     key: Uuid,
     name: String,
@@ -105,19 +149,44 @@ struct Writer<D> {
     disk: D,
     complete: u64,
     recorded_at: Duration,
+    scan: Option<Scan>,
 }
 
 impl<D: Disk> Writer<D> {
+    /// The one for `key`, which may be the `last` one.
+    async fn switch<S: Site<Disk = D>>(
+        last: Option<Writer<D>>,
+        session: &Session<'_, S>,
+        group: &GroupProgress,
+        key: Uuid,
+    ) -> Result<Writer<D>> {
+        match last {
+            Some(same) if same.key == key => return Ok(same),
+            Some(mut finished) if !group.plans.is_empty() => finished.record(session).await?,
+            _ => {}
+        }
+        Writer::open(session, group, key).await
+    }
+
+    async fn respond<S: Site>(&mut self, session: &Session<'_, S>, link: &impl Link, from: u64) -> Result<()> {
+        let scan = self.scan.take().filter(|scan| scan.position() == Some(from));
+        let scan = self.scan.insert(scan.unwrap_or_else(|| Scan::new(self.name.clone(), self.size, from)));
+        let checksums = scan.checksums(session.site, &mut self.disk).await?;
+        // Maps are found by name, too.
+        session.step(ReplicatorStep::Look).await?;
+        link.send(Message::Checksums(checksums)).await
+    }
+
     async fn open<S: Site<Disk = D>>(session: &Session<'_, S>, group: &GroupProgress, key: Uuid) -> Result<Writer<D>> {
         let volume = group.volumes.iter().find(|volume| volume.key == key).ok_or_else(unexpected)?;
-        let plan = group.plans.iter().find(|plan| plan.key == key).ok_or_else(unexpected)?;
+        let complete = group.plans.iter().find(|plan| plan.key == key).map_or(0, |plan| plan.complete);
         let disk = session.site.open(&volume.name).await?;
         // Sockets are found by name. After a promotion, this one may belong to a guest's attachment.
         if !mutant!("a writer does not check its session") {
             session.step(ReplicatorStep::Look).await?;
         }
         let (name, size, recorded_at) = (volume.name.clone(), volume.size, session.site.now());
-        Ok(Writer { key, name, size, disk, complete: plan.complete, recorded_at })
+        Ok(Writer { key, name, size, disk, complete, recorded_at, scan: None })
     }
 
     async fn write<S: Site>(&mut self, session: &Session<'_, S>, batch: Batch) -> Result<()> {
@@ -127,6 +196,10 @@ impl<D: Disk> Writer<D> {
         }
         let written = self.disk.write(batch).await;
         written.map_err(|error| Error::failed(format!("volume '{}' cannot be written: {error}", self.name)))?;
+        self.record_if_due(session).await
+    }
+
+    async fn record_if_due<S: Site>(&mut self, session: &Session<'_, S>) -> Result<()> {
         if session.site.now() >= self.recorded_at + RECORD_PROGRESS {
             self.record(session).await?;
         }

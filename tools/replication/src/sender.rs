@@ -5,16 +5,21 @@ use crate::messages::Message;
 use crate::ports::{Connector, Link, Site};
 use crate::session::{Session, next, unexpected, while_linked};
 use crate::transfer::transfer;
+use crate::verify::verify;
 use futures_lite::future::or;
 use levee_backoff::Backoff;
 use levee_probe::mutant;
 use levee_proto::api::{Greeting, GroupProgress, RecoveryPoint, ReplicatorStep, SiteRole, SiteState};
+use std::cell::Cell;
 use std::time::Duration;
 use uuid::Uuid;
 
 /// Before another point is taken after one was given up: at first, and at most. Each attempt holds guests' writes.
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 const MAX_RETRY: Duration = Duration::from_secs(30);
+/// Between a demoted site's pairs of confirmations: at first, and at most. A promotion at the other site waits for two.
+const FIRST_REMINDER: Duration = Duration::from_millis(100);
+const MAX_REMINDER: Duration = Duration::from_secs(4);
 
 /// Sends a group until something fails, or until this site learns that it is no longer the primary.
 pub async fn send(site: &impl Site, connector: &impl Connector, id: Uuid) -> Result<()> {
@@ -40,12 +45,21 @@ async fn greet_and_send<S: Site>(
     }
     check_follows(&peer, &group)?;
     let retry = Backoff::new(FIRST_RETRY, MAX_RETRY);
-    let mut sender = Sender { session, link: &link, resume: peer.receiving, taken: None, retry };
+    let reminder = Backoff::new(FIRST_REMINDER, MAX_REMINDER);
+    let mut sender = Sender { session, link: &link, resume: peer.receiving, taken: None, retry, reminder };
     let cycles = async {
         loop {
-            let begun = session.site.now();
-            let Some(interval) = sender.cycle(begun).await? else { continue };
-            or(connector.woken(), session.site.sleep((begun + interval).saturating_sub(session.site.now()))).await;
+            let (site, begun, is_woken) = (session.site, session.site.now(), Cell::new(false));
+            let Some(due) = sender.cycle(begun).await?.map(|interval| begun + interval) else { continue };
+            let woken = async {
+                connector.woken().await;
+                is_woken.set(true);
+                std::future::pending().await
+            };
+            or(verify(session, &link, peer.has_protocol_2(), || is_woken.get() || site.now() >= due), woken).await?;
+            if !is_woken.get() {
+                or(connector.woken(), site.sleep(due.saturating_sub(site.now()))).await;
+            }
         }
     };
     while_linked(&link, cycles).await
@@ -56,6 +70,7 @@ fn check_follows(peer: &SiteState, group: &GroupProgress) -> Result<()> {
     match peer.role {
         SiteRole::Standby if peer.is_suspended => Err(Error::failed("the group is suspended at the other site")),
         SiteRole::Standby => Ok(()),
+        role if role.sends() => Err(Error::failed(format!("both sites were promoted: rejoin group '{name}' at one"))),
         _ => Err(Error::failed(format!("the other site was a primary too: rejoin group '{name}' there"))),
     }
 }
@@ -68,6 +83,7 @@ struct Sender<'a, S, L> {
     /// The last point that this session took. Only that one is known to have all members, at both sites.
     taken: Option<Uuid>,
     retry: Backoff,
+    reminder: Backoff,
 }
 
 impl<S: Site, L: Link> Sender<'_, S, L> {
@@ -89,6 +105,10 @@ impl<S: Site, L: Link> Sender<'_, S, L> {
         }
         if let Some(point) = self.unchanged(&group).await? {
             self.confirm(&group, point).await?;
+            if group.state.role == SiteRole::Demoted {
+                self.confirm(&group, point).await?;
+                return Ok(Some(self.reminder.next_delay()));
+            }
             return Ok(Some(interval));
         }
         let group = self.session.step(ReplicatorStep::Take).await?;
@@ -110,6 +130,10 @@ impl<S: Site, L: Link> Sender<'_, S, L> {
         let Some(point) = group.delivered.and_then(|id| group.point(id)) else { return Ok(None) };
         if group.state.role == SiteRole::Demoted {
             return Ok(Some(point.id));
+        }
+        // Only a transfer tries again to create a volume at the standby.
+        if !group.missing.is_empty() {
+            return Ok(None);
         }
         if self.taken != Some(point.id) && !mutant!("an earlier session's point is confirmed") {
             return Ok(None);

@@ -4,7 +4,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::messages::Message;
 use crate::ports::{Link, Site};
 use futures_lite::future::or;
-use levee_proto::api::{GroupProgress, ReplicatorRequest, ReplicatorStep, SESSION_LEASE_MS};
+use levee_proto::api::{GroupProgress, MissingVolume, ReplicatorRequest, ReplicatorStep, SESSION_LEASE_MS};
 use std::cell::Cell;
 use std::time::Duration;
 use uuid::Uuid;
@@ -41,6 +41,22 @@ impl<'a, S: Site> Session<'a, S> {
         let group = self.site.step(&request).await?;
         self.rate.set(group.settings.rate);
         Ok(group)
+    }
+
+    /// Waits for as long as the group's rate demands for bytes whose transfer began at `begun`.
+    pub async fn pace(&self, begun: Duration, bytes: usize) {
+        if let Some(rate) = self.rate.get() {
+            let takes = Duration::from_secs_f64(bytes as f64 / rate as f64);
+            self.site.sleep((begun + takes).saturating_sub(self.site.now())).await;
+        }
+    }
+
+    /// Records which volumes the standby lacks, if that differs from what is `known`.
+    pub async fn note_missing(&self, known: &[MissingVolume], volumes: Vec<MissingVolume>) -> Result<()> {
+        if known != volumes {
+            self.step(ReplicatorStep::Missing { volumes }).await?;
+        }
+        Ok(())
     }
 
     /// Waits until all points are complete, or were given up.

@@ -1,8 +1,9 @@
 //! Sending the data of one recovery point.
 
 use crate::batches::{Remaining, fill, to_read};
+use crate::checksums::{Scan, Window};
 use crate::error::{Error, Result};
-use crate::messages::{MAX_BATCH_BYTES, Message};
+use crate::messages::{Batch, MAX_BATCH_BYTES, Message};
 use crate::ports::{Disk, Link, Site};
 use crate::session::{Session, next, unexpected};
 use levee_proto::api::*;
@@ -20,9 +21,15 @@ pub async fn transfer<S: Site>(
 ) -> Result<u64> {
     let base = group.delivered.and_then(|id| group.point(id));
     link.send(Message::Begin(offer(group, point, base))).await?;
-    let Message::Plans(plans) = next(link).await? else { return Err(unexpected()) };
+    let (mut response, mut missing) = (next(link).await?, Vec::new());
+    if let Message::Missing(volumes) = response {
+        missing = volumes;
+        session.note_missing(&group.missing, missing.clone()).await?;
+        response = next(link).await?;
+    }
+    let Message::Plans(plans) = response else { return Err(unexpected()) };
     let mut work = Vec::new();
-    for snapshot in &point.snapshots {
+    for snapshot in point.snapshots.iter().filter(|it| missing.iter().all(|missing| missing.key != it.key)) {
         let plan = plans.iter().find(|plan| plan.key == snapshot.key).ok_or_else(unexpected)?;
         let rest = match base.and_then(|base| base.snapshot(snapshot.key)) {
             _ if plan.is_full => None,
@@ -44,9 +51,17 @@ pub async fn transfer<S: Site>(
         let disk = session.site.open(&name).await?;
         let rest = match rest {
             Some(rest) => rest,
+            None if plan.compares => {
+                sent +=
+                    send_differences(session, link, plan, disk, Scan::new(name, snapshot.size, plan.complete)).await?;
+                continue;
+            }
             None => Remaining::new(&session.site.mapped(&name, snapshot.size).await?, snapshot.size, plan),
         };
         sent += send_volume(session, link, snapshot, disk, rest).await?;
+    }
+    if missing.is_empty() {
+        session.note_missing(&group.missing, missing).await?;
     }
     Ok(sent)
 }
@@ -72,21 +87,49 @@ async fn send_volume<S: Site>(
     mut disk: S::Disk,
     mut rest: Remaining,
 ) -> Result<u64> {
-    let (site, mut sent) = (session.site, 0);
+    let mut sent = 0;
     while !rest.is_empty() {
-        let (begun, rate) = (site.now(), session.rate.get());
-        let runs = rest.take(rate.map_or(MAX_BATCH_BYTES, |rate| rate / BATCHES_PER_SECOND));
+        let (begun, runs) = (session.site.now(), rest.take(batch_limit(session)));
         let read = disk
             .read(to_read(&runs))
             .await
             .map_err(|error| Error::new(error.kind, format!("volume '{}' cannot be read: {error}", snapshot.volume)))?;
-        let batch = fill(snapshot.key, &runs, &read);
-        sent += batch.data.len() as u64;
-        link.send(Message::Data(batch)).await?;
-        if let Some(rate) = rate {
-            let takes = Duration::from_secs_f64(read.len() as f64 / rate as f64);
-            site.sleep((begun + takes).saturating_sub(site.now())).await;
-        }
+        sent += send_batch(session, link, begun, fill(snapshot.key, &runs, &read)).await?;
     }
     Ok(sent)
+}
+
+async fn send_differences<S: Site>(
+    session: &Session<'_, S>,
+    link: &impl Link,
+    plan: &TransferPlan,
+    mut disk: S::Disk,
+    mut own: Scan,
+) -> Result<u64> {
+    let (site, mut next, mut sent) = (session.site, Some(plan.complete), 0);
+    while let Some(from) = next {
+        let (begun, mut window) = (site.now(), Window::request(link, plan.key, from).await?);
+        session.pace(begun, window.len).await;
+        while let (begun, Some(batch)) =
+            (site.now(), window.next(site, &mut disk, &mut own, batch_limit(session)).await?)
+        {
+            sent += send_batch(session, link, begun, batch).await?;
+        }
+        next = window.end;
+    }
+    Ok(sent)
+}
+
+fn batch_limit<S: Site>(session: &Session<'_, S>) -> u64 {
+    session.rate.get().map_or(MAX_BATCH_BYTES, |rate| rate / BATCHES_PER_SECOND)
+}
+
+/// Returns its bytes of data. Only these count for the rate, so a discard takes no time.
+async fn send_batch<S: Site>(session: &Session<'_, S>, link: &impl Link, begun: Duration, batch: Batch) -> Result<u64> {
+    let bytes = batch.data.len();
+    if !batch.runs.is_empty() {
+        link.send(Message::Data(batch)).await?;
+        session.pace(begun, bytes).await;
+    }
+    Ok(bytes as u64)
 }

@@ -117,10 +117,7 @@ impl Host {
         if volume.migration.as_ref().is_some_and(|pending| pending.target == self.node) {
             return migration::wait_listening(&self.meta, &volume.name, &self.node, self.timeout).await;
         }
-        let volume = self
-            .meta
-            .attach(&volume.name, &AttachVolume::to(Some(&self.node)))
-            .await?;
+        let volume = self.meta.attach(&volume.name, &AttachVolume::to(Some(&self.node))).await?;
         Ok(wait_served(&self.meta, &volume, self.timeout, &Progress::default(), Unserved::IsDetached).await?.socket)
     }
 

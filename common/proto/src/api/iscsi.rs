@@ -1,5 +1,6 @@
 //! Volumes that are served over iSCSI: who may log in, persistent reservations, and the requests of targets.
 
+use super::identity::unit_number;
 use crate::ids::VolumeId;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -15,6 +16,8 @@ pub const MAX_REGISTRATIONS: usize = 64;
 pub const MAX_ISCSI_NAME: usize = 223;
 /// Bytes of a CHAP secret. The RFC demands 96 bits.
 pub const SECRET_LENGTHS: RangeInclusive<usize> = 12..=128;
+/// Addresses of one target.
+pub const MAX_TARGET_ADDRESSES: usize = 4;
 /// Portals that a volume lists.
 pub const MAX_LISTED_PORTALS: usize = 16;
 
@@ -22,7 +25,7 @@ const TARGET_PREFIX: &str = "iqn.2026-12.levee:";
 
 /// The name of a volume's target. It stays the same on all nodes, and when the volume is renamed.
 pub fn target_name(cluster: Uuid, volume: VolumeId) -> String {
-    format!("{TARGET_PREFIX}{:016x}{:016x}", cluster.as_u64_pair().0, volume.0)
+    format!("{TARGET_PREFIX}{:032x}", unit_number(cluster, volume))
 }
 
 /// Checks an initiator's name, and returns it in lower case.
@@ -188,10 +191,30 @@ impl Reservations {
 }
 
 /// Where a node's target listens.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SetPortal {
     /// `IP:PORT`. Null removes the portal.
     pub address: Option<String>,
+    /// Its addresses on up to three further networks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub other_addresses: Vec<String>,
+}
+
+/// Names the node whose target is to serve a volume that no target has claimed yet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TargetChoice {
+    pub node: String,
+}
+
+/// How many further sessions a target can take.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum TargetLoad {
+    #[default]
+    Low,
+    /// It would exceed its limit if one more volume came, and each had a session for every portal.
+    High,
+    Full,
 }
 
 /// A target takes a volume as a new user, which fences every earlier target.
@@ -241,6 +264,9 @@ pub struct ExportedVolume {
     /// Name of the node whose target has claimed it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
+    /// Absent with meta servers of release 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity: Option<super::DiskIdentity>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
@@ -262,6 +288,18 @@ pub struct Portal {
     /// The target does not report: it is dead, hangs, is cut off, or its token is refused.
     #[serde(default)]
     pub silent: bool,
+    /// As in [`SetPortal`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub other_addresses: Vec<String>,
+    /// Absent with meta servers of release 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub load: Option<TargetLoad>,
+}
+
+impl Portal {
+    pub fn addresses(&self) -> impl Iterator<Item = &String> {
+        [&self.address].into_iter().chain(&self.other_addresses)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -126,6 +126,9 @@ pub struct ColdOrders {
     /// All chunks count as cold until [`PackStep::EndPass`].
     #[serde(default)]
     pub pass: bool,
+    /// An operator has requested the pass, so it merges every pack that holds any dead data.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub frees_all: bool,
     /// The index of a chunk for which fragments are reserved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reserved: Option<u32>,

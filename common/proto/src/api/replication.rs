@@ -7,10 +7,13 @@
 //! | `GET`, `PATCH /v1/replication-groups/{name}` | [`UpdateReplicationGroup`] | [`ReplicationGroup`] |
 //! | `DELETE /v1/replication-groups/{name}?delete_volumes=` | | 204 |
 //! | `POST /v1/replication-groups/{name}/demote`, `rejoin`, `sync` | | [`ReplicationGroup`] |
+//! | `POST /v1/replication-groups/{name}/verify` | | [`ReplicationGroup`] |
+//! | `POST /v1/replication-groups/{name}/adopt`, `resync` | [`GroupVolumes`] | [`ReplicationGroup`] |
 //! | `POST /v1/replication-groups/{name}/promote` | [`PromoteGroup`] | [`ReplicationGroup`] |
 //! | `POST /v1/replication-groups/{name}/test` | [`TestGroup`] | [`TestVolumes`] |
 
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -25,6 +28,15 @@ pub const MAX_INTERVAL_S: u64 = 86_400;
 pub const MIN_REPLICATION_RATE: u64 = 64 << 10;
 /// Begins the subject of a group's events and conditions.
 pub const REPLICATION_SUBJECT: &str = "replication/";
+
+/// Begins the name of a recovery point's snapshots.
+pub const POINT_PREFIX: &str = "point.";
+
+/// Whether the volume of this name is a snapshot of a recovery point, which a replicator attaches for one cycle.
+pub fn is_point_reader(name: &str) -> bool {
+    let numbers = name.split_once('@').and_then(|(_, snapshot)| snapshot.strip_prefix(POINT_PREFIX)?.split_once('.'));
+    numbers.is_some_and(|(group, point)| [group, point].iter().all(|it| u64::from_str_radix(it, 16).is_ok()))
+}
 
 /// What a group is at one site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -132,6 +144,38 @@ pub struct TestVolumes {
     pub volumes: Vec<String>,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct GroupVolumes {
+    /// 1 to 64 names.
+    pub volumes: Vec<String>,
+}
+
+/// A volume of the primary that the standby could not create. The others are replicated without it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct MissingVolume {
+    /// Identifies the volume at both sites.
+    pub key: Uuid,
+    pub name: String,
+    pub encrypted: bool,
+    pub reason: String,
+}
+
+/// The last comparison of both sites' data by checksums.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct GroupVerification {
+    #[serde(rename = "started_at", with = "super::rfc3339")]
+    #[schema(value_type = String, format = DateTime)]
+    pub started_ms: u64,
+    /// It has not reached the end of the last volume.
+    pub is_running: bool,
+    /// How many of the volumes' bytes it has covered.
+    pub percent: u8,
+    /// Bytes that differ, by volume. A resynchronization removes its entry.
+    pub differing_bytes: BTreeMap<String, u64>,
+    /// Why a volume could not be compared.
+    pub problem: Option<String>,
+}
+
 /// A replication group as one site knows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReplicationGroup {
@@ -160,6 +204,13 @@ pub struct ReplicationGroup {
     pub is_behind: bool,
     /// Both sites have acted as the primary.
     pub has_two_primaries: bool,
+    /// Each site was promoted without knowing of the other's promotion, so both stay primaries until one rejoins.
+    #[serde(default)]
+    pub is_contested: bool,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<MissingVolume>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verification: Option<GroupVerification>,
     /// The other site's role at the last contact.
     pub peer_role: Option<SiteRole>,
     /// The node of the replicator that serves the group at this site.

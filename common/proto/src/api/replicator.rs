@@ -8,7 +8,7 @@
 //! A replicator works on a group in a *session*. A group has at most one at each site, and a new one fences the old.
 
 use super::qos::IoPolicy;
-use super::replication::{ReplicationSettings, SiteRole};
+use super::replication::{MissingVolume, ReplicationSettings, SiteRole};
 use super::topology::DiskClass;
 use crate::ids::Version;
 use serde::{Deserialize, Serialize};
@@ -115,6 +115,25 @@ pub enum ReplicatorStep {
     Commit {
         at_ms: u64,
     },
+    /// These volumes, and no others, could not be created at the standby.
+    Missing {
+        volumes: Vec<MissingVolume>,
+    },
+    /// Continues the verification from `from`, unless it is elsewhere by now.
+    Compared {
+        from: VerificationCursor,
+        /// Absent if the volume is finished.
+        to: Option<u64>,
+        differing_bytes: u64,
+        problem: Option<String>,
+    },
+}
+
+/// Where a verification continues.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct VerificationCursor {
+    pub key: Uuid,
+    pub offset: u64,
 }
 
 /// What one site tells the other about a group.
@@ -129,6 +148,18 @@ pub struct SiteState {
     pub points: Vec<Uuid>,
     /// The point of an unfinished transfer.
     pub receiving: Option<Uuid>,
+    /// The version of the protocol. It is absent if the site's meta servers or its replicator know only version 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub protocol: Option<u32>,
+    /// The other site's highest term that this site's last promotion has replaced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaced_term: Option<u64>,
+}
+
+impl SiteState {
+    pub fn has_protocol_2(&self) -> bool {
+        self.protocol >= Some(2)
+    }
 }
 
 /// The first message of a site that sends.
@@ -173,6 +204,8 @@ pub struct OfferedVolume {
     pub failover: Option<String>,
     pub qos: IoPolicy,
     pub labels: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity: Option<super::DiskIdentity>,
 }
 
 /// What a volume of the standby still needs.
@@ -185,6 +218,9 @@ pub struct TransferPlan {
     pub zero_to: u64,
     /// Everything below this offset has arrived.
     pub complete: u64,
+    /// The volume holds other data, so the sender may compare checksums, and send only what differs.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub compares: bool,
 }
 
 /// A group as its replicator needs it.
@@ -204,6 +240,10 @@ pub struct GroupProgress {
     pub delivered: Option<Uuid>,
     /// Of the unfinished transfer.
     pub plans: Vec<TransferPlan>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<MissingVolume>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verifying: Option<VerificationCursor>,
 }
 
 /// Snapshots of a group's volumes at one moment.

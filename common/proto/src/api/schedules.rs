@@ -9,8 +9,8 @@
 //! | `POST /v1/schedules/{name}/backups` | [`BackupReport`] | [`ScheduleInfo`] |
 //! | `POST /v1/volumes/{name}/backups` | [`RecordBackup`] | [`VolumeInfo`](super::VolumeInfo) |
 
-use super::MAX_NAME;
 use super::scope::plain_name;
+use super::{MAX_NAME, project_of};
 use crate::ids::Version;
 use crate::units::utc;
 use serde::{Deserialize, Serialize};
@@ -49,6 +49,11 @@ pub struct Schedule {
 }
 
 impl Schedule {
+    /// Whether it takes snapshots of the volume. A prefix matches only within its own project.
+    pub fn covers(&self, volume: &str) -> bool {
+        self.volumes.iter().any(|entry| project_of(entry) == project_of(volume) && Self::entry_matches(entry, volume))
+    }
+
     /// Whether an entry of `volumes`, a name or `PREFIX*`, matches the name of a volume.
     pub fn entry_matches(entry: &str, volume: &str) -> bool {
         entry.strip_suffix('*').map_or(entry == volume, |prefix| volume.starts_with(prefix))

@@ -25,6 +25,8 @@ pub const FEATURE_CONFIRMED_READS: &str = "confirmed-reads";
 pub const FEATURE_PRIVATE_SOCKETS: &str = "private-sockets";
 /// Gateways report [`super::Findings`], also when they stop, and release retired replicas.
 pub const FEATURE_FINDINGS: &str = "findings";
+/// Daemons show guests the serial number that the meta servers name.
+pub const FEATURE_SERIALS: &str = "serials";
 /// The features of this build.
 pub const FEATURES: &[&str] = &[
     FEATURE_LINK_2,
@@ -35,6 +37,7 @@ pub const FEATURES: &[&str] = &[
     FEATURE_PRIVATE_SOCKETS,
     FEATURE_FINDINGS,
     FEATURE_DISK_3,
+    FEATURE_SERIALS,
 ];
 
 /// The subject of the condition about mixed versions.

@@ -67,6 +67,9 @@ pub struct UpdateVolume {
     /// Copies of every block, from the volume's `min_copies` to 5. They are added or removed in the background.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copies: Option<u8>,
+    /// What guests identify the disk by. The volume must be detached, and have no initiators.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity: Option<Box<super::DiskIdentity>>,
 }
 
 impl UpdateVolume {
@@ -213,6 +216,9 @@ pub struct VolumeInfo {
     /// Present if the volume is shared, or has an iSCSI initiator.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub iscsi: Option<Box<super::IscsiInfo>>,
+    /// Absent for a snapshot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity: Option<Box<super::DiskIdentity>>,
     /// Absent for a volume without chunks, and before release 0.4.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redundancy: Option<super::VolumeRedundancy>,
@@ -305,6 +311,9 @@ pub struct OpenedVolume {
     /// The volume may have several users, so a gateway that was replaced must not return old data.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub confirm_reads: bool,
+    /// The serial number that guests see. Absent with meta servers up to release 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub serial: Option<String>,
 }
 
 /// What a gateway has to encrypt and decrypt.

@@ -58,6 +58,7 @@ fn opened(volume: u64, epoch: u32) -> OpenedVolume {
         writer: None,
         salvage: None,
         confirm_reads: false,
+        serial: None,
         read_only: false,
     }
 }

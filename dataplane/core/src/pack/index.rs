@@ -38,6 +38,7 @@ struct Run {
 
 pub struct Index {
     pub header: Header,
+    /// By version, and within each in the order of the stream.
     runs: Vec<Run>,
     lengths: Vec<u16>,
     /// Ranges of `runs` with one version and ascending blocks. Earlier ones hide later ones.
@@ -51,7 +52,7 @@ impl Index {
             return None;
         }
         let mut index = Index { header, runs: vec![], lengths: vec![], layers: vec![] };
-        let (mut at, mut entries) = (0, 0);
+        let (mut at, mut entries, mut runs) = (0, 0, Vec::new());
         while !bytes.is_empty() {
             let raw;
             (raw, bytes) = RawRun::ref_from_prefix(bytes).ok()?;
@@ -67,8 +68,11 @@ impl Index {
             (lengths, bytes) = <[U16]>::ref_from_prefix_with_elems(bytes, count).ok()?;
             index.lengths.extend(lengths.iter().map(|len| len.get()));
             at += index.frames(&run).map(|frame| frame.is_valid().then_some(frame.len)).sum::<Option<u32>>()?;
-            (at <= header.index_at).then(|| index.push(run))?;
+            (at <= header.index_at).then(|| runs.push(run))?;
         }
+        runs.sort_by_key(|run| run.version);
+        index.runs.reserve_exact(runs.len());
+        runs.into_iter().for_each(|run| index.push(run));
         index.layers.sort_by_key(|layer| Reverse((index.runs[layer.start].version, layer.start)));
         (at == header.index_at).then_some(index)
     }

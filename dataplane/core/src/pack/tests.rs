@@ -35,7 +35,7 @@ fn build(code: PackCode, compresses: bool, frames: &[(u32, u32, u32, u64)]) -> B
         stripes.extend(writer.take_stripe());
     }
     let (header, last) = writer.finish();
-    let mut fragments = vec![vec![0xee; header.layout().fragment_blocks() as usize * BLOCK_SIZE]; code.width().into()];
+    let mut fragments = vec![vec![0xee; header.fragment_blocks() as usize * BLOCK_SIZE]; code.width().into()];
     for stripe in stripes.into_iter().chain(last) {
         for (fragment, cell) in fragments.iter_mut().zip(&stripe.cells) {
             fragment[stripe.block as usize * BLOCK_SIZE..][..cell.len()].copy_from_slice(cell);
@@ -156,10 +156,9 @@ fn hex(bytes: &[u8]) -> String {
 #[test]
 fn the_format_has_these_bytes() {
     let built = build(PackCode { data: 2, parity: 2 }, false, &[(5, 1, 2, 1), (6, 2, 2, 0)]);
-    assert_eq!(
-        hex(&built.fragments[0][..35]),
-        "4c565041434b303107000000000000000202181000000410000059940f6ae6f1d1d800"
-    );
+    assert_eq!(hex(&built.fragments[0][..34]), "4c565041434b303107000000000000000202181000000410000059940f6ae6f1d1d8");
+    assert_eq!(&built.fragments[0][34..43], b"LVINDEX1\0");
+    assert_eq!(built.fragments[1][2 * BLOCK_SIZE..][..20], built.stream(built.header.index()));
     assert_eq!(hex(&built.stream(0..8)), "b4dea04646ff339d");
     assert_eq!(hex(&built.stream(built.header.index())), "0200000005000100010410020000000600020000");
     assert_eq!(hex(&built.fragments[3][BLOCK_SIZE..][..8]), "35e0cb8242ff339d");
@@ -171,7 +170,13 @@ fn the_format_has_these_bytes() {
 #[test]
 fn several_stripes_have_these_bytes() {
     let frames: Vec<_> = (0..110).map(|frame| (frame * 4, 4, 1 + frame % 2, 1)).collect();
-    let built = build(PackCode { data: 3, parity: 2 }, false, &frames);
+    let mut built = build(PackCode { data: 3, parity: 2 }, false, &frames);
+    // Without the copies of the index, it is what 0.3.0 writes.
+    for fragment in &mut built.fragments {
+        fragment[34..42].fill(0);
+        fragment.truncate(built.header.layout().fragment_blocks() as usize * BLOCK_SIZE);
+    }
+    assert!(!built.index().header.has_index_copies);
     assert!(built.header.layout().fragment_blocks() > 2 * layout::CELL_BLOCKS + 2);
     let sums: Vec<_> = built.fragments.iter().map(|fragment| checksum(fragment)).collect();
     assert_eq!(sums, [1460038469, 3908432452, 3591210022, 1778261287, 2817906534]);

@@ -135,10 +135,16 @@ impl Writer {
     pub fn finish(mut self) -> (Header, Vec<Stripe>) {
         let (pack, code, index_at) = (self.pack, self.code, self.len());
         self.pending.extend_from_slice(&self.index);
-        let header = Header { pack, code, len: self.len(), index_at, index_crc: levee_checksum::checksum(&self.index) };
+        let (len, index_crc) = (self.len(), levee_checksum::checksum(&self.index));
+        let header = Header { pack, code, len, index_at, index_crc, has_index_copies: false }.with_index_copies();
         let mut stripes = vec![];
         while !self.pending.is_empty() {
             stripes.push(self.cut_stripe(header.layout().cell_at(self.stripes * self.stripe_len())));
+        }
+        self.index.resize(header.index_copy().len() * BLOCK_SIZE, 0);
+        for (block, part) in header.index_copy().step_by(CELL_BLOCKS as usize).zip(self.index.chunks(CELL as usize)) {
+            let cells = vec![Bytes::from(Buffer::concat(&[part])); code.data.into()];
+            stripes.push(Stripe { block, cells: self.with_parity(cells) });
         }
         let cells = vec![Bytes::from(header.encode()); code.data.into()];
         stripes.push(Stripe { block: 0, cells: self.with_parity(cells) });

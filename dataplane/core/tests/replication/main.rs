@@ -25,6 +25,7 @@ mod new_chunks;
 mod no_space;
 mod order;
 mod overload;
+mod pack_aging;
 mod pack_repair;
 mod packs;
 mod readers;

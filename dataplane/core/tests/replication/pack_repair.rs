@@ -169,8 +169,8 @@ fn a_difference_does_not_wait_for_a_lost_index() {
     scenario(|world, gateway| async move {
         let before = snapshot(&world, &gateway).await;
         let (_, pack) = packed_noise(&world, &gateway).await;
-        for fragment in 0..4 {
-            world.tamper(&pack, fragment, pack.fragment_blocks - 1, None).await;
+        for (fragment, back) in (0..4).flat_map(|fragment| [(fragment, 1), (fragment, 2)]) {
+            world.tamper(&pack, fragment, pack.fragment_blocks - back, None).await;
         }
         let (next, _) = world.attach();
         let changed = within(&world, "the difference", next.changed(0, &before, &next.head_view())).await.unwrap();

@@ -74,7 +74,7 @@ fn a_cold_chunk_is_packed_and_a_warm_one_is_not() {
         until(&world, "the pack", || world.pack_of(VOLUME).is_some()).await;
         pass(&world, 1000).await;
         let used: u64 = world.nodes().into_iter().map(|node| world.used_blocks(node)).sum();
-        assert_eq!(used, 4 * 130, "twice the data, and a header and the index");
+        assert_eq!(used, 4 * 131, "twice the data, and a header, the index and its copy");
         assert_reads(&world, &gateway, &noise).await;
         assert_eq!(within(&world, "the usage", gateway.usage(|_, _| {})).await.unwrap().on_disks, used * BLOCK);
         assert_reads(&world, &world.attach().0, &noise).await;

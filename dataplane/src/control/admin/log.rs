@@ -16,9 +16,10 @@ pub async fn log(request: Request, next: Next) -> Response {
     let begun = Instant::now();
     let mut response = next.run(request).await;
     let (status, ms) = (response.status().as_u16(), begun.elapsed().as_millis());
-    match method {
-        Method::GET | Method::HEAD => debug!(request_id = id, "{method} {path}: {status} after {ms} ms"),
-        _ => info!(request_id = id, "{method} {path}: {status} after {ms} ms"),
+    // A replicator requests a difference in every cycle.
+    match matches!(method, Method::GET | Method::HEAD) || status < 400 && path.ends_with("/diff") {
+        true => debug!(request_id = id, "{method} {path}: {status} after {ms} ms"),
+        false => info!(request_id = id, "{method} {path}: {status} after {ms} ms"),
     }
     if let Ok(value) = HeaderValue::from_str(&id) {
         response.headers_mut().insert(REQUEST_ID_HEADER, value);

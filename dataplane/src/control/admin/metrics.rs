@@ -15,14 +15,17 @@ use std::path::PathBuf;
 /// All metrics of the daemon. `paths`: of its disks, by position, and whether each has `failed`.
 pub fn render(cores: &[CoreReport], paths: &Paths, failed: &[bool], cache: SharedReport) -> String {
     let mut out = Text::default();
-    let volumes: Vec<&VolumeStatus> = cores.iter().flat_map(|c| &c.volumes).collect();
+    // Each recovery point has another name, so its series would be new ones in every cycle.
+    let has_series = |volume: &&VolumeStatus| !levee_proto::api::is_point_reader(&volume.name);
+    let volumes: Vec<&VolumeStatus> = cores.iter().flat_map(|c| &c.volumes).filter(has_series).collect();
     requests(&mut out, &volumes);
     parts(&mut out, &volumes);
     copies(&mut out, &volumes);
     packs(&mut out, &volumes);
     load(&mut out, &volumes);
     limits(&mut out, &volumes);
-    let assigned = cores.iter().flat_map(|core| core.volumes.iter().map(|v| (volume_label(v), core.core)));
+    let assigned =
+        cores.iter().flat_map(|core| core.volumes.iter().filter(has_series).map(|v| (volume_label(v), core.core)));
     out.gauge("levee_volume_core", "The core that serves the volume.", assigned);
     disks(&mut out, paths, cores, failed);
     shards(&mut out, paths, cores);

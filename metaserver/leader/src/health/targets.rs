@@ -36,6 +36,17 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
             .doing("give it `--secret-file` if a secret was changed recently: the old one may have returned")
             .doing(format!("then check the keys in `levee volume show {name}`, and preempt the outdated ones"))
     }));
+    let loads = || {
+        view.state
+            .portals()
+            .filter(|(node, _)| is_usable(view, *node))
+            .map(|(node, _)| view.observed.target_loads.get(&node))
+    };
+    if loads().next().is_some() && loads().all(|load| load == Some(&TargetLoad::Full)) {
+        let text = "all iSCSI targets have reached their limit of sessions".to_string();
+        let full = condition(EventKind::Cluster, "targets".to_string(), ConditionWord::Full, Severity::Warning, text);
+        all.push(full.doing("raise their --max-connections, or start `levee-target` on another node"));
+    }
     let exported = || view.state.volumes_with_initiators();
     all.extend(exported().filter_map(|(_, volume)| orphaned_reservation(volume)).take(MAX_CONDITIONS));
     if exported().next().is_some() && !view.state.portals().any(|(node, _)| is_usable(view, node)) {

@@ -11,3 +11,4 @@ pub mod packs;
 mod reachability;
 pub mod reports;
 pub mod successor;
+pub mod target_choices;

@@ -44,6 +44,8 @@ pub struct Observed {
     pub census: Census,
     /// When the iSCSI target of each node last asked for its directory.
     pub targets: BTreeMap<NodeId, Moment>,
+    pub target_loads: BTreeMap<NodeId, levee_proto::api::TargetLoad>,
+    pub target_choices: super::target_choices::TargetChoices,
 }
 
 /// What a volume needs places for.
@@ -98,6 +100,8 @@ impl Observed {
             software: BTreeMap::new(),
             unmet: BTreeMap::new(),
             targets: BTreeMap::new(),
+            target_loads: BTreeMap::new(),
+            target_choices: Default::default(),
         }
     }
 

@@ -213,7 +213,7 @@ impl State {
     /// The old disks of a reinstalled node still leave once their copies are replaced.
     fn cancel_removal(&mut self, id: NodeId) {
         let Some(node) = self.tables.nodes.get_mut(&id).filter(|node| node.removed) else { return };
-        (node.removed, node.drain, node.portal) = (false, None, None);
+        (node.removed, node.drain, node.portal, node.other_portals) = (false, None, None, Vec::new());
         self.tell(EventKind::Node, self.node_name(id), "has joined the cluster again, with new disks");
     }
 
@@ -258,6 +258,7 @@ impl State {
             removed: false,
             software: None,
             portal: None,
+            other_portals: Vec::new(),
         };
         self.tables.nodes.insert(id, node);
         self.join_group(id);

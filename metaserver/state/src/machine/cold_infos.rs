@@ -20,7 +20,8 @@ impl State {
         // Without a policy, the gateway still has to end a pending pass.
         (policy.is_some() || volume.cold.is_some() || pass).then(|| {
             let reserved = volume.cold.as_ref().and_then(|cold| cold.reserved.as_ref()).map(|one| one.index);
-            Box::new(ColdOrders { policy, class: self.cold_class(volume).or(volume.class), pass, reserved })
+            let frees_all = pass && volume.cold.as_ref().is_some_and(|cold| cold.frees_all);
+            Box::new(ColdOrders { policy, class: self.cold_class(volume).or(volume.class), pass, frees_all, reserved })
         })
     }
 

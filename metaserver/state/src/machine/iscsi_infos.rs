@@ -48,7 +48,8 @@ impl State {
         self.volumes_with_initiators().filter_map(|(id, volume)| {
             let initiators = volume.iscsi.as_ref()?.initiators.clone();
             let node = volume.target_attachment().map(|user| self.node_name(user.node));
-            Some(ExportedVolume { id, name: volume.name.clone(), target: self.target_name(id), initiators, node })
+            let (target, identity) = (self.target_name(id), Some(self.identity(id)));
+            Some(ExportedVolume { id, name: volume.name.clone(), target, initiators, node, identity })
         })
     }
 
@@ -75,6 +76,9 @@ impl State {
         let (mut all, others): (Vec<_>, Vec<_>) = self.portals().partition(|(node, _)| works(*node));
         let first = id.0.checked_rem(all.len() as u64).unwrap_or(0);
         all.rotate_left(first as usize);
-        all.into_iter().chain(others).take(MAX_LISTED_PORTALS).map(|(_, address)| address.into()).collect()
+        let addresses = all.into_iter().chain(others).flat_map(|(node, address)| {
+            [address.to_string()].into_iter().chain(self.tables.nodes[&node].other_portals.iter().cloned())
+        });
+        addresses.take(MAX_LISTED_PORTALS).collect()
     }
 }

@@ -143,6 +143,18 @@ pub const ADMISSION: u32 = 14;
 /// From this one on a detach can name a tenure, and an attach request keeps the attachment of a session.
 pub const KEPT_ATTACHMENTS: u32 = 14;
 
+/// From this one on new volumes have identifiers that are unique across clusters, and these can be set.
+pub const IDENTITIES: u32 = 14;
+
+/// From this one on sites use version 2 of their protocol.
+pub const SITE_PROTOCOL_2: u32 = 14;
+
+/// From this one on an iSCSI target can have several portals.
+pub const SEVERAL_PORTALS: u32 = 14;
+
+/// From this one on an operator's pass frees all dead data, and packed volumes have no mirrors.
+pub const AGED_PACKS: u32 = 14;
+
 /// That of logs and snapshots which name none.
 pub const FIRST_LEVEL: u32 = 1;
 

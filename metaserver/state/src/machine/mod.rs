@@ -9,6 +9,7 @@ mod cold_infos;
 mod doubts;
 mod events;
 mod failover_policy;
+mod identities;
 mod index;
 mod invariants;
 mod iscsi_infos;

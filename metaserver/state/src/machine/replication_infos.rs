@@ -1,6 +1,7 @@
 //! Replication groups in the API's terms.
 
 use crate::limits::MIN_LAG_WARNING_MS;
+use crate::machine::level::SITE_PROTOCOL_2;
 use crate::machine::records::history::Snapshot;
 use crate::machine::records::replication::{Point, ReplicatedGroup};
 use crate::machine::refusals::not_found;
@@ -77,8 +78,9 @@ impl State {
         };
         let mut volumes: Vec<String> = group.volumes().iter().map(|id| self.tables.volumes[id].name.clone()).collect();
         volumes.sort();
-        let has_two_primaries =
-            group.role == SiteRole::Superseded || group.role.sends() && group.peer_role == Some(SiteRole::Superseded);
+        let has_two_primaries = group.role == SiteRole::Superseded
+            || group.is_contested()
+            || group.role.sends() && group.peer_role == Some(SiteRole::Superseded);
         let is_kept =
             |name: &String| group.volumes().iter().any(|id| self.tables.volumes[id].history().named(name).is_some());
         let info = ReplicationGroup {
@@ -95,6 +97,9 @@ impl State {
             has_final_point: self.has_final_point(group),
             is_behind,
             has_two_primaries,
+            is_contested: group.is_contested(),
+            missing: group.missing.clone(),
+            verification: self.verification_info(group),
             peer_role: group.peer_role,
             replicator: group.session.map(|session| self.node_name(session.node)),
             suspended: group.suspended.clone(),
@@ -104,6 +109,24 @@ impl State {
             status: String::new(),
         };
         ReplicationGroup { status: status(&info).into(), ..info }
+    }
+
+    fn verification_info(&self, group: &ReplicatedGroup) -> Option<GroupVerification> {
+        let last = group.verification.as_ref()?;
+        let volumes = || group.members.iter().map(|(key, member)| (key, &self.tables.volumes[&member.volume]));
+        let all: u64 = volumes().map(|(_, volume)| volume.size).sum();
+        let done = last.next.map_or(all, |next| {
+            let before = volumes().filter(|(key, _)| **key < next.key).map(|(_, volume)| volume.size);
+            before.sum::<u64>().saturating_add(next.offset).min(all)
+        });
+        let differing = volumes().filter_map(|(key, it)| Some((it.name.clone(), *last.differing_bytes.get(key)?)));
+        Some(GroupVerification {
+            started_ms: last.started_ms,
+            is_running: last.next.is_some(),
+            percent: (done * 100).checked_div(all).unwrap_or(100) as u8,
+            differing_bytes: differing.collect(),
+            problem: last.problem.clone(),
+        })
     }
 
     /// A group with its recovery points.
@@ -127,6 +150,8 @@ impl State {
                 is_suspended: group.suspended.is_some(),
                 points: points.iter().filter(|point| point.is_complete).map(|point| point.id).collect(),
                 receiving: group.transfer.as_ref().map(|transfer| transfer.point),
+                protocol: (self.level() >= SITE_PROTOCOL_2).then_some(2),
+                replaced_term: group.replaced_term,
             },
             is_new: group.peer_role.is_none(),
             peers: group.peers.clone(),
@@ -135,6 +160,8 @@ impl State {
             points,
             delivered: group.delivered,
             plans: group.transfer.as_ref().map(|transfer| transfer.plans.clone()).unwrap_or_default(),
+            missing: group.missing.clone(),
+            verifying: group.verification.as_ref().and_then(|running| running.next),
         }
     }
 
@@ -164,6 +191,7 @@ impl State {
             failover: volume.failover.clone(),
             qos: volume.qos.as_ref().map(|qos| qos.own).unwrap_or_default(),
             labels: volume.labels.clone(),
+            identity: Some(self.identity(id)),
         }
     }
 }
@@ -172,6 +200,8 @@ fn status(group: &ReplicationGroup) -> &'static str {
     match () {
         () if group.has_two_primaries => "two primaries",
         () if group.suspended.is_some() => "suspended",
+        () if !group.missing.is_empty() => "incomplete",
+        () if group.verification.as_ref().is_some_and(|last| !last.differing_bytes.is_empty()) => "differs",
         () if group.has_final_point => "ready to switch",
         () if group.is_behind => "behind",
         () if group.problem.is_some() => "retrying",

@@ -67,6 +67,7 @@ impl Change for Placing<ChangePack> {
             }
             PackStep::Commit { index, pack, config, number, data_blocks, fragment_blocks } => {
                 let outcome = state.commit_pack(id, pack, (config, number), (data_blocks, fragment_blocks));
+                state.drop_unread_mirrors(id);
                 answer.chunk = state.chunk_infos(id, &[index]).pop();
                 outcome
             }
@@ -302,6 +303,7 @@ impl State {
         let is_news = volume.cold.as_ref().and_then(|cold| cold.problem.as_ref()) != problem.as_ref();
         self.update_volume(id, |volume| {
             volume.history_mut().pack = None;
+            volume.cold.iter_mut().for_each(|cold| cold.frees_all = false);
             if volume.user().is_none() && problem.is_none() {
                 volume.cold.get_or_insert_default().passed = volume.epoch;
             }

@@ -89,10 +89,7 @@ impl Change for OnGroup<UpdateReplicationGroup> {
         if changes_members && group.role != SiteRole::Primary || settings != group.settings && !group.role.sends() {
             return Err(conflict(format!("group '{name}' is {}: change it at the primary site", group.role.name())));
         }
-        let key_of = |volume: &String| {
-            let found = group.members.iter().find(|(_, member)| state.tables.volumes[&member.volume].name == *volume);
-            found.map(|(key, _)| *key).ok_or_else(|| not_found(format!("group '{name}' has no volume '{volume}'")))
-        };
+        let key_of = |volume: &String| state.member_key(group, volume);
         let (removed, added) = (remove.iter().map(key_of).collect::<Result<Vec<_>, _>>()?, state.replicable(add)?);
         if changes_members {
             validate_count(group.members.len() + added.len() - removed.len())
@@ -233,6 +230,11 @@ impl Change for OnGroup<TestGroup> {
 }
 
 impl State {
+    pub(super) fn member_key(&self, group: &ReplicatedGroup, volume: &str) -> Result<Uuid, Problem> {
+        let found = group.members.iter().find(|(_, member)| self.tables.volumes[&member.volume].name == volume);
+        found.map(|(key, _)| *key).ok_or_else(|| not_found(format!("group '{}' has no volume '{volume}'", group.name)))
+    }
+
     pub(super) fn check_new_group(&self, name: &str) -> Result<(), Problem> {
         if self.replicated_group(name).is_ok() {
             return Err(exists(format!("there is a replication group '{name}' already")));

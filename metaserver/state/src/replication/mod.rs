@@ -13,6 +13,8 @@
 
 pub mod give_up;
 pub mod groups;
+pub mod members;
+pub mod peer;
 mod points;
 mod receive;
 pub mod roles;
@@ -20,3 +22,4 @@ mod send;
 mod sessions;
 mod steps;
 mod validate;
+pub mod verify;

@@ -1,7 +1,8 @@
 //! Taking and dropping recovery points, and returning volumes to them.
 
 use crate::machine::{Parent, Point, ReplicatedGroup, State, conflict};
-use levee_proto::api::{MAX_POINTS, Problem, SnapshotName, SnapshotState, snapshot_uuid};
+use levee_probe::mutant;
+use levee_proto::api::{MAX_POINTS, POINT_PREFIX, Problem, SnapshotName, SnapshotState, snapshot_uuid};
 use levee_proto::{Version, View, VolumeId};
 use std::collections::BTreeMap;
 use uuid::Uuid;
@@ -30,20 +31,42 @@ impl State {
         snapshot_uuid(self.cluster().unwrap_or_default(), VolumeId(self.tables.last.next_group()), Version(0), 0)
     }
 
-    /// Checks that all members can get a snapshot: a hidden one, or one that users see under this name.
-    pub(super) fn plan_snapshots(&self, id: Uuid, visible: Option<String>) -> Result<Planned, Problem> {
+    /// Checks that all members can get a hidden snapshot.
+    pub(super) fn plan_point(&self, id: Uuid) -> Result<Planned, Problem> {
+        self.plan_snapshots(id, self.replicated(id).keyed_volumes(), None)
+    }
+
+    /// Checks that the volumes can get a snapshot that users see, and returns its name too.
+    pub(super) fn plan_unshipped(
+        &self,
+        id: Uuid,
+        volumes: Vec<(Uuid, VolumeId)>,
+    ) -> Result<(String, Planned), Problem> {
+        let is_free =
+            |name: &String| volumes.iter().all(|(_, id)| self.tables.volumes[id].history().named(name).is_none());
+        let name = (1_u32..).map(|number| format!("unshipped-{number}")).find(is_free).unwrap_or_default();
+        Ok((name.clone(), self.plan_snapshots(id, volumes, Some(name))?))
+    }
+
+    fn plan_snapshots(
+        &self,
+        id: Uuid,
+        volumes: Vec<(Uuid, VolumeId)>,
+        visible: Option<String>,
+    ) -> Result<Planned, Problem> {
         self.check_version_is_known()?;
         let group = self.replicated(id);
         if group.points.len() >= MAX_POINTS {
             return Err(conflict(format!("group '{}' has {MAX_POINTS} undelivered recovery points", group.name)));
         }
         let is_point = visible.is_none();
-        let name = visible.unwrap_or_else(|| format!("point.{:x}.{:x}", id.as_fields().0, self.tables.last.group));
+        let name =
+            visible.unwrap_or_else(|| format!("{POINT_PREFIX}{:x}.{:x}", id.as_fields().0, self.tables.last.group));
         let next = |(key, volume): (Uuid, VolumeId)| {
             let wanted = SnapshotName { volume: self.tables.volumes[&volume].name.clone(), snapshot: name.clone() };
             Ok((key, volume, self.check_snapshot(volume, &wanted)?))
         };
-        let volumes = group.members.iter().map(|(key, member)| next((*key, member.volume)));
+        let volumes = volumes.into_iter().map(next);
         Ok(Planned { volumes: volumes.collect::<Result<_, Problem>>()?, name, is_point })
     }
 
@@ -93,7 +116,7 @@ impl State {
     }
 
     /// A snapshot that users see stays, and so does one with clones from a drill.
-    fn drop_point_snapshot(&mut self, of: Parent) {
+    pub(super) fn drop_point_snapshot(&mut self, of: Parent) {
         self.drop_reader(of);
         match self.snapshot_at(of).filter(|snapshot| snapshot.is_point) {
             Some(snapshot) if snapshot.children > 0 => {
@@ -150,12 +173,20 @@ impl State {
         point.map_or(Ok(Vec::new()), |point| self.plan_rewind(id, point, keys))
     }
 
-    /// The volume becomes an ordinary one. If it was never received completely, it is deleted.
-    pub(super) fn remove_member(&mut self, id: Uuid, key: Uuid) {
+    /// Returns the versions of the member's snapshots, which the caller has to drop.
+    pub(super) fn take_out_of_points(&mut self, id: Uuid, key: Uuid) -> Vec<Version> {
         let group = self.replicated_mut(id);
-        let versions: Vec<Version> = group.points.iter_mut().filter_map(|point| point.versions.remove(&key)).collect();
+        let versions = group.points.iter_mut().filter_map(|point| point.versions.remove(&key)).collect();
         group.points.retain(|point| !point.versions.is_empty());
         group.delivered = group.delivered.filter(|point| group.point(*point).is_some());
+        versions
+    }
+
+    /// The volume becomes an ordinary one. If it was never received completely, it is deleted, unless it has snapshots.
+    pub(super) fn remove_member(&mut self, id: Uuid, key: Uuid) {
+        let (versions, group) = (self.take_out_of_points(id, key), self.replicated_mut(id));
+        group.missing.retain(|missing| missing.key != key);
+        group.verification.iter_mut().for_each(|last| _ = last.differing_bytes.remove(&key));
         group.transfer = None;
         let Some(member) = group.members.remove(&key) else { return };
         versions.into_iter().for_each(|version| self.drop_point_snapshot(Parent { volume: member.volume, version }));
@@ -164,6 +195,8 @@ impl State {
         if member.is_partial && self.volume(member.volume).is_some_and(|it| it.history().snapshots.is_empty()) {
             self.update_volume(member.volume, |volume| volume.protected = false);
             self.destroy(member.volume);
+        } else if member.is_partial && self.has_site_protocol_2() && !mutant!("half an adopted volume can be used") {
+            self.mark_incomplete(id, member.volume);
         }
     }
 

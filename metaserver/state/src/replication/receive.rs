@@ -1,7 +1,7 @@
 //! The steps of a standby.
 
 use crate::machine::{
-    OnVolume, Operation, Point, ReplicatedGroup, ReplicatedMember, State, Transfer, conflict, exists, invalid,
+    OnVolume, Operation, Parent, Point, ReplicatedGroup, ReplicatedMember, State, Transfer, conflict, exists, invalid,
     not_found,
 };
 use crate::replication::validate::validate_count;
@@ -60,7 +60,9 @@ impl State {
         validate_count(group.members.len() + 1)?;
         let name = offered.name.clone();
         if self.volume_id(&name).is_ok() {
-            return Err(exists(format!("the standby has a volume named '{name}' already: rename or delete it there")));
+            return Err(exists(format!(
+                "the standby has a volume named '{name}' already: adopt, rename or delete it there"
+            )));
         }
         // Classes, types and nodes differ between sites. What this one lacks is left at its default.
         let copies = copies.unwrap_or(offered.copies);
@@ -96,7 +98,10 @@ impl State {
         self.check_offer(id, offer)?;
         let group = self.replicated(id);
         let is_same = |open: &Transfer| open.point == offer.point || mutant!("another transfer is resumed");
-        if !group.transfer.as_ref().is_some_and(|open| is_same(open) && open.base == offer.base) {
+        // Lost blocks cannot be compared.
+        let is_stuck = |plan: &TransferPlan| plan.compares && self.has_lost_blocks(group.members[&plan.key].volume);
+        let resumes = |open: &Transfer| is_same(open) && open.base == offer.base && !open.plans.iter().any(is_stuck);
+        if !group.transfer.as_ref().is_some_and(resumes) {
             self.restart_transfer(id, offer)?;
         }
         for offered in &offer.volumes {
@@ -104,6 +109,11 @@ impl State {
             self.update_volume(member, |volume| {
                 (volume.labels, volume.protected) = (offered.labels.clone(), offered.protected)
             });
+            if let Some(identity) =
+                offered.identity.as_ref().filter(|it| self.has_site_protocol_2() && it.check().is_ok())
+            {
+                self.set_identity(member, identity);
+            }
         }
         let group = self.replicated_mut(id);
         (group.settings, group.problem) = (offer.settings, None);
@@ -169,10 +179,16 @@ impl State {
             let (key, volume) = (offered.key, &self.tables.volumes[&group.members[&offered.key].volume]);
             let is_blank = volume.chunks.is_empty() && volume.parent.is_none() || mutant!("a full copy sends no zeros");
             let is_full = !incremental.contains(&key);
-            TransferPlan { key, is_full, zero_to: if is_full && !is_blank { volume.size } else { 0 }, complete: 0 }
+            let zero_to = if is_full && !is_blank { volume.size } else { 0 };
+            let compares = zero_to > 0 && is_intact(&key) && self.has_site_protocol_2();
+            TransferPlan { key, is_full, zero_to, complete: 0, compares }
         };
+        let is_smaller = |it: &&OfferedVolume| it.size < self.tables.volumes[&group.members[&it.key].volume].size;
+        let smaller = offer.volumes.iter().filter(|it| self.has_site_protocol_2() && is_smaller(it));
+        let (plans, smaller) =
+            (offer.volumes.iter().map(plan).collect(), smaller.map(|it| (it.key, it.size)).collect());
         let Offer { point, term, is_final, base, .. } = *offer;
-        let transfer = Transfer { point, term, is_final, base, plans: offer.volumes.iter().map(plan).collect() };
+        let transfer = Transfer { point, term, is_final, base, plans, smaller };
         let (rewound, count) = (rewind.iter().map(|(volume, _)| *volume).collect::<Vec<_>>(), group.points.len());
         self.rewind(rewind);
         rewound.into_iter().for_each(|volume| self.attach_for_session(id, volume));
@@ -193,8 +209,8 @@ impl State {
     pub(super) fn commit_transfer(&mut self, id: Uuid, at_ms: u64) -> Result<(), Problem> {
         let open = self.replicated(id).transfer.as_ref().ok_or_else(|| conflict("no transfer is open"))?;
         let Transfer { point, term, is_final, .. } = *open;
-        let planned = self.plan_snapshots(id, None)?;
-        let full = open.plans.iter().filter(|plan| plan.is_full);
+        let planned = self.plan_point(id)?;
+        let (full, smaller) = (open.plans.iter().filter(|plan| plan.is_full && !plan.compares), open.smaller.clone());
         for volume in
             full.filter_map(|plan| Some(self.replicated(id).members.get(&plan.key)?.volume)).collect::<Vec<_>>()
         {
@@ -203,6 +219,10 @@ impl State {
             }
         }
         let (versions, current_ms) = (self.take_snapshots(planned, false), at_ms.min(self.clock_ms()));
+        for (key, size) in smaller {
+            let of = Parent { volume: self.replicated(id).members[&key].volume, version: versions[&key] };
+            self.update_snapshot(of, |snapshot| snapshot.size = size);
+        }
         let group = self.replicated_mut(id);
         group.points.push(Point { id: point, term, is_final, is_doubtful: false, current_ms, versions });
         group.members.values_mut().for_each(|member| member.is_partial = false);

@@ -2,7 +2,6 @@
 
 use crate::machine::{Answer, Change, Operation, REPLICATION, State, Thing, conflict};
 use crate::replication::groups::{OnGroup, members_changed};
-use crate::replication::points::Planned;
 use levee_probe::mutant;
 use levee_proto::api::{Problem, PromoteGroup, PromotedContent, ReplicationGroup, Severity, SiteRole};
 use serde::{Deserialize, Serialize};
@@ -23,10 +22,16 @@ impl Change for OnGroup<Demote> {
             return Err(conflict(format!("group '{name}' is {what}: see `levee replication show {name}`")));
         }
         if group.role == SiteRole::Primary {
+            if let Some(missing) = group.missing.first() {
+                let volume = &missing.name;
+                return Err(conflict(format!(
+                    "the standby lacks volume '{volume}': see `levee replication show {name}`"
+                )));
+            }
             for volume in group.volumes().into_iter().filter(|_| !mutant!("attached volumes are demoted")) {
                 state.admit(volume, Operation::Demote)?;
             }
-            let planned = state.plan_snapshots(id, None)?;
+            let planned = state.plan_point(id)?;
             state.set_role(id, SiteRole::Demoted);
             state.keep_points(id, |state, _, point| state.is_complete(state.replicated(id), point));
             state.take_point(id, planned, false, true);
@@ -46,7 +51,8 @@ impl Change for OnGroup<PromoteGroup> {
 
     fn apply(&self, state: &mut State) -> Result<ReplicationGroup, Problem> {
         let (name, (id, group)) = (&self.name, state.replicated_group(&self.name)?);
-        if group.role == SiteRole::Primary && group.suspended.is_none() {
+        if group.role == SiteRole::Primary && group.suspended.is_none() && !(group.is_contested() && self.request.force)
+        {
             return Ok(state.group_info(id, state.clock_ms()));
         }
         let is_planned = group.role == SiteRole::Standby && state.has_final_point(group);
@@ -64,6 +70,7 @@ impl Change for OnGroup<PromoteGroup> {
                 id,
                 "promote the other site again with --force, or accept the loss with --force here",
             )?;
+            state.check_sizes(id)?;
         }
         state.check_settled(id)?;
         if group.role == SiteRole::Standby {
@@ -71,8 +78,9 @@ impl Change for OnGroup<PromoteGroup> {
         }
         state.set_role(id, SiteRole::Primary);
         state.keep_points(id, |_, _, point| !point.is_doubtful);
-        let group = state.replicated_mut(id);
-        (group.term, group.suspended, group.is_dirty) = (group.next_term(), None, false);
+        let (records_replaced, group) = (state.has_site_protocol_2(), state.replicated_mut(id));
+        group.raise_term(records_replaced);
+        (group.suspended, group.is_dirty) = (None, false);
         group.delivered = group.points.last().filter(|_| is_planned).map(|point| point.id);
         match is_planned {
             true => state.tell_of_group(id, Severity::Info, "was promoted"),
@@ -97,7 +105,7 @@ impl Change for OnGroup<Rejoin> {
     fn apply(&self, state: &mut State) -> Result<ReplicationGroup, Problem> {
         let (name, (id, group)) = (&self.name, state.replicated_group(&self.name)?);
         let was_standby = group.role == SiteRole::Standby;
-        if group.role.sends() || was_standby && group.suspended.is_none() {
+        if group.role.sends() && !group.is_contested() || was_standby && group.suspended.is_none() {
             return match was_standby {
                 true => Ok(state.group_info(id, state.clock_ms())),
                 false => Err(conflict(format!(
@@ -110,8 +118,14 @@ impl Change for OnGroup<Rejoin> {
             state.admit(volume, Operation::Rejoin)?;
         }
         state.check_settled(id)?;
-        let (unshipped, planned) = state.plan_unshipped(id)?;
+        let (unshipped, planned) = state.plan_unshipped(id, group.keyed_volumes())?;
         state.set_role(id, SiteRole::Standby);
+        // An unfinished import would block every transfer, and belongs to the history that is abandoned.
+        for volume in state.replicated(id).volumes() {
+            if state.has_site_protocol_2() {
+                state.tables.jobs.remove(&volume);
+            }
+        }
         state.keep_points(id, |state, _, point| state.is_complete(state.replicated(id), point));
         if was_standby {
             // The volumes may hold half a transfer, which must not become a point.
@@ -143,13 +157,6 @@ impl State {
         Ok(())
     }
 
-    fn plan_unshipped(&self, id: Uuid) -> Result<(String, Planned), Problem> {
-        let volumes = self.replicated(id).volumes();
-        let is_free = |name: &String| volumes.iter().all(|id| self.tables.volumes[id].history().named(name).is_none());
-        let name = (1_u32..).map(|number| format!("unshipped-{number}")).find(is_free).unwrap_or_default();
-        Ok((name.clone(), self.plan_snapshots(id, Some(name))?))
-    }
-
     /// Makes the volumes show one point, and removes the members that it lacks.
     fn leave_standby(&mut self, id: Uuid, content: Option<PromotedContent>) -> Result<(), Problem> {
         let group = self.replicated(id);
@@ -176,7 +183,13 @@ impl State {
         let point = point.filter(|_| group.is_dirty && !mutant!("a forced promotion keeps half a transfer")).cloned();
         let rewind = point.as_ref().map(|point| self.plan_rewind(id, point, &all)).transpose()?;
         // Guests may have written to the volumes in the lost part of the state.
-        let kept = group.suspended.as_ref().and(point.as_ref()).map(|_| self.plan_unshipped(id)).transpose()?;
+        let kept = group
+            .suspended
+            .as_ref()
+            .and(point.as_ref())
+            .map(|_| self.plan_unshipped(id, group.keyed_volumes()))
+            .transpose()?;
+        let shows_newest = !is_in_doubt && point.as_ref().is_none_or(|point| group.points.last() == Some(point));
         self.end_session(id);
         match kept.zip(point) {
             Some(((unshipped, planned), point)) => {
@@ -188,6 +201,9 @@ impl State {
             None => self.rewind(rewind.unwrap_or_default()),
         }
         leaving.into_iter().for_each(|key| self.remove_member(id, key));
+        if shows_newest {
+            self.shrink_to_point(id);
+        }
         Ok(())
     }
 }

@@ -64,7 +64,7 @@ impl State {
         }
         // Half an import must not replace the standby's last good point.
         group.volumes().into_iter().try_for_each(|volume| self.admit(volume, Operation::TakePoint))?;
-        let planned = self.plan_snapshots(id, None)?;
+        let planned = self.plan_point(id)?;
         self.drop_broken_points(id);
         if mutant!("the base is dropped too early") {
             self.keep_points(id, |_, _, _| false);
@@ -116,6 +116,9 @@ impl State {
         }
         self.drop_readers(id);
         self.set_delivered(id, Some(point));
+        if self.replicated(id).role == SiteRole::Standby && !self.replicated(id).is_dirty {
+            self.shrink_to_point(id);
+        }
         let group = self.replicated_mut(id);
         (group.sent_bytes, group.problem) = (group.sent_bytes.saturating_add(sent_bytes), None);
         Ok(())
@@ -135,6 +138,9 @@ impl State {
         let newest = group.points.last_mut().filter(|newest| newest.id == point && !newest.is_doubtful);
         let newest = newest.filter(|_| !group.is_dirty).ok_or_else(|| conflict("the point is not the newest one"))?;
         newest.current_ms = at_ms.min(now_ms);
+        if let Some(session) = group.session.as_mut().filter(|_| newest.is_final && group.has_protocol_2) {
+            session.confirmations = Some(session.confirmations.unwrap_or(0) + 1);
+        }
         (group.delivered, group.problem) = (Some(point), None);
         group.settings = settings.filter(|_| group.role == SiteRole::Standby).unwrap_or(group.settings);
         Ok(())

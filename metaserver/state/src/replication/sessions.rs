@@ -2,7 +2,7 @@
 
 use crate::machine::{Parent, ReplicatorSession, State, conflict};
 use levee_probe::mutant;
-use levee_proto::api::{EventKind, Problem, REPLICATION_SUBJECT, Severity, SiteRole, SiteState, TemporaryUse};
+use levee_proto::api::{EventKind, Problem, REPLICATION_SUBJECT, Severity, SiteRole, TemporaryUse};
 use levee_proto::{NodeId, VolumeId};
 use uuid::Uuid;
 
@@ -18,8 +18,13 @@ impl State {
 
     pub(super) fn begin_session(&mut self, id: Uuid, node: NodeId) -> u64 {
         self.end_session(id);
-        let session =
-            ReplicatorSession { id: self.tables.last.next_group(), node, serial: 0, renewed_ms: self.clock_ms() };
+        let session = ReplicatorSession {
+            id: self.tables.last.next_group(),
+            node,
+            serial: 0,
+            renewed_ms: self.clock_ms(),
+            confirmations: None,
+        };
         self.replicated_mut(id).session = Some(session);
         session.id
     }
@@ -66,40 +71,7 @@ impl State {
         let now_ms = self.clock_ms();
         let group = self.replicated_mut(id);
         (group.role, group.since_ms, group.problem, group.transfer) = (role, now_ms, None, None);
+        (group.missing, group.verification) = (Vec::new(), None);
         self.wake_replicators(id);
-    }
-
-    /// Refuses a site that is not the other half of this group.
-    pub(super) fn check_peer(&self, id: Uuid, peer: &SiteState) -> Result<(), Problem> {
-        let group = self.replicated(id);
-        if peer.is_origin != group.is_origin {
-            return Ok(());
-        }
-        Err(conflict(format!(
-            "the peer of group '{}' is this very cluster: name the other site's replicator",
-            group.name
-        )))
-    }
-
-    /// Records what the other site says of itself.
-    pub(super) fn learn_from_peer(&mut self, id: Uuid, peer: &SiteState) {
-        let group = self.replicated_mut(id);
-        if peer.term < group.term || peer.term > group.term && mutant!("a higher term is ignored") {
-            return;
-        }
-        group.peer_role = Some(peer.role);
-        if std::mem::replace(&mut group.term, peer.term) == peer.term || !group.role.sends() {
-            return;
-        }
-        let last = group.points.last().filter(|point| group.role == SiteRole::Demoted && !point.is_doubtful);
-        let has_arrived = |id: &Uuid| peer.points.contains(id) || mutant!("a demoted site follows at once");
-        group.delivered = last.map(|point| point.id).filter(has_arrived);
-        if group.delivered.is_some() {
-            self.set_role(id, SiteRole::Standby);
-            self.tell_of_group(id, Severity::Info, "is the standby now: the other site was promoted");
-        } else {
-            self.set_role(id, SiteRole::Superseded);
-            self.tell_of_group(id, Severity::Error, "is superseded: the other site was promoted by force");
-        }
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::limits::VOLUME_WEIGHT;
 use crate::machine::{
-    Answer, Change, LABEL_WEIGHT, REPLICATION, State, Thing, conflict, fenced, not_found, volume_thing,
+    Answer, Change, LABEL_WEIGHT, REPLICATION, SITE_PROTOCOL_2, State, Thing, conflict, fenced, not_found, volume_thing,
 };
 use crate::replication::sessions::drained;
 use crate::replication::validate::validate_step;
@@ -15,6 +15,11 @@ impl Change for ReplicatorRequest {
     const LEVEL: u32 = REPLICATION;
     const TAKES_KEY: bool = false;
 
+    fn level(&self) -> u32 {
+        let is_new = matches!(self.step, ReplicatorStep::Missing { .. } | ReplicatorStep::Compared { .. });
+        if is_new { SITE_PROTOCOL_2 } else { REPLICATION }
+    }
+
     fn validate(&self) -> Result<(), Problem> {
         validate_step(&self.step)
     }
@@ -24,6 +29,7 @@ impl Change for ReplicatorRequest {
         match &self.step {
             ReplicatorStep::Begin { offer } => offer.volumes.iter().map(weight).sum(),
             ReplicatorStep::Adopt { volume, .. } => weight(volume),
+            ReplicatorStep::Missing { volumes } => 2 * VOLUME_WEIGHT * (1 + volumes.len()),
             _ => 4 * VOLUME_WEIGHT,
         }
     }
@@ -100,6 +106,10 @@ impl State {
             }
             Delivered { point, sent_bytes } => self.delivered(id, *point, *sent_bytes)?,
             Confirm { point, at_ms, settings } => self.confirm(id, *point, *at_ms, *settings)?,
+            Missing { volumes } => self.set_missing(id, volumes),
+            Compared { from, to, differing_bytes, problem } if role == SiteRole::Primary => {
+                self.compared(id, *from, *to, problem.clone().map_or(Ok(*differing_bytes), Err));
+            }
             Heard { peer } if !receives => self.heard(id, peer)?,
             Open if !receives => self.open_members(id),
             Take if role == SiteRole::Primary => self.take_next_point(id)?,

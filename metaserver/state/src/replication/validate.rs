@@ -48,6 +48,11 @@ pub(super) fn validate_names<'a>(names: impl Iterator<Item = &'a String>) -> Res
     if seen.len() > 2 * MAX_GROUP_VOLUMES { validate_count(seen.len()) } else { Ok(()) }
 }
 
+pub(super) fn validate_members(names: &[String]) -> Result<(), Problem> {
+    validate_count(names.len())?;
+    validate_names(names.iter())
+}
+
 fn validate_state(state: &SiteState) -> Result<(), Problem> {
     if (1..=MAX_TERM).contains(&state.term) && state.points.len() <= MAX_POINTS {
         return Ok(());
@@ -75,7 +80,12 @@ pub(super) fn validate_step(step: &ReplicatorStep) -> Result<(), Problem> {
             validate_peers(&greeting.addresses)?;
             validate_state(&greeting.state)
         }
-        Release { problem } => problem.as_deref().map_or(Ok(()), validate_reason),
+        Release { problem } | Compared { problem, .. } => problem.as_deref().map_or(Ok(()), validate_reason),
+        Missing { volumes } => {
+            validate_count(volumes.len().max(1))?;
+            validate_names(volumes.iter().map(|volume| &volume.name))?;
+            volumes.iter().try_for_each(|volume| validate_reason(&volume.reason))
+        }
         Heard { peer } => validate_state(peer),
         Read { keys, .. } => validate_count(keys.len().max(1)),
         Confirm { settings, .. } => settings.iter().try_for_each(validate_settings),

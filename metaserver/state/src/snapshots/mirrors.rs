@@ -27,7 +27,8 @@ impl State {
     /// came.
     pub(crate) fn adjust_mirrors(&mut self, parent: Parent) {
         let Some(snapshot) = self.snapshot_at(parent) else { return };
-        let (clones, mut have) = (snapshot.children, snapshot.mirrors.len());
+        let clones = if self.is_read_from_packs(parent.volume) { 0 } else { snapshot.children };
+        let mut have = snapshot.mirrors.len();
         while have > deserved(clones.saturating_mul(2)) {
             self.drop_mirror(parent);
             have -= 1;
@@ -35,6 +36,20 @@ impl State {
         while have < deserved(clones) && self.has_room_for_mirror(parent, have + 1) {
             self.add_mirror(parent);
             have += 1;
+        }
+    }
+
+    /// Clones read a packed chunk from its fragments, which are spread over more disks than copies are.
+    fn is_read_from_packs(&self, id: VolumeId) -> bool {
+        let cold = self.volume(id).and_then(|volume| self.cold_info(volume));
+        self.level() >= crate::machine::AGED_PACKS && cold.is_some_and(|cold| cold.packs > 0)
+    }
+
+    pub(crate) fn drop_unread_mirrors(&mut self, volume: VolumeId) {
+        let snapshots = self.tables.volumes[&volume].history().snapshots.iter();
+        let mirrored = snapshots.filter(|(_, it)| !it.mirrors.is_empty() && self.is_read_from_packs(volume));
+        for version in mirrored.map(|(version, _)| *version).collect::<Vec<_>>() {
+            self.adjust_mirrors(Parent { volume, version });
         }
     }
 

@@ -18,15 +18,10 @@ impl Change for Rollback {
         let Rollback(name) = self;
         let id = state.user_volume_id(&name.volume)?;
         let (view, size) = state.plan_rollback(id, name, State::admit)?;
-        let count = state.tables.volumes[&id].geometry.chunk_count(size);
         state.drop_attachment(id);
         state.tell(EventKind::Volume, &name.volume, format!("was rolled back to {name}"));
-        let beyond = state.update_volume(id, |volume| {
-            volume.set_view(&view);
-            volume.size = size;
-            volume.chunks.split_off(&count)
-        });
-        beyond.inspect(|beyond| state.release(beyond.values()));
+        state.update_volume(id, |volume| volume.set_view(&view));
+        state.cut_to(id, size);
         state.prune_due(id);
         state.filled(id);
         state.volume_info(id)
@@ -67,18 +62,31 @@ impl State {
         Ok((view, size))
     }
 
+    /// Sets the size, and releases the chunks beyond it.
+    pub(crate) fn cut_to(&mut self, id: VolumeId, size: u64) {
+        let beyond = self.update_volume(id, |volume| {
+            volume.size = size;
+            volume.chunks.split_off(&volume.geometry.chunk_count(size))
+        });
+        beyond.inspect(|beyond| self.release(beyond.values()));
+    }
+
+    /// A snapshot that may need one of the volume's chunks from this position on.
+    pub(crate) fn needs_chunks_from(&self, id: VolumeId, count: u32) -> Option<&Snapshot> {
+        let volume = &self.tables.volumes[&id];
+        volume.chunks.range(count..).next()?;
+        volume.history().snapshots.values().find(|snapshot| volume.geometry.chunk_count(snapshot.size) > count)
+    }
+
     /// Chunks beyond the end go away with a rollback, so nothing else may need them.
     fn check_beyond(&self, id: VolumeId, name: &SnapshotName, count: u32) -> Result<(), Problem> {
-        let volume = &self.tables.volumes[&id];
-        let larger = |s: &&Snapshot| volume.geometry.chunk_count(s.size) > count;
-        let other = volume.history().snapshots.values().find(larger);
-        match (volume.chunks.range(count..).next(), other) {
-            (Some(_), Some(other)) => Err(conflict(format!(
+        match self.needs_chunks_from(id, count) {
+            Some(other) => Err(conflict(format!(
                 "volume '{}' cannot be rolled back to {name}, which is smaller than its snapshot '{}': delete that one \
                  first, or clone with `levee volume create NAME --from {name}`",
                 name.volume, other.name
             ))),
-            _ => Ok(()),
+            None => Ok(()),
         }
     }
 }

@@ -95,6 +95,9 @@ impl Change for PackVolume {
                 self.name
             )));
         }
+        if state.level() >= crate::machine::AGED_PACKS {
+            state.update_volume(id, |volume| volume.cold.get_or_insert_default().frees_all = true);
+        }
         state.begin_pack_pass(id);
         state.volume_info(id)
     }

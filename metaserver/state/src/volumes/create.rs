@@ -150,6 +150,7 @@ impl State {
             failover: self.new_failover(options.failover.as_deref())?,
             labels: options.labels.clone(),
             protected: options.protected,
+            has_unique_identity: self.shows_identities(),
             ..Volume::new(name.clone(), *size, copies, min_copies)
         };
         if parent.is_none_or(|parent| parent.volume_type() != volume.volume_type()) {

@@ -51,6 +51,7 @@ impl Change for OnVolume<Allow> {
         if let Err(place) = found {
             check_room(name, &access)?;
             state.admit(id, Operation::AllowInitiator)?;
+            state.check_wwid_is_unused(id)?;
             let new = InitiatorAccess { name: initiator.clone(), secret: random.clone(), by_name: false };
             access.initiators.insert(place, new);
         }

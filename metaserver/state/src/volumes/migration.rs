@@ -191,6 +191,7 @@ impl State {
                 view: volume.view(),
                 seizures: volume.seizures_for(waiting == pending.target),
                 writer: volume.writer.filter(|_| waiting == pending.source),
+                serial: Some(self.identity(*id).serial),
             })
         };
         self.index.migrating.iter().filter_map(intent).collect()

@@ -57,7 +57,8 @@ impl Change for OnVolume<OpenVolume> {
         let mut room = MapRoom::new();
         let opened = opened(id, volume, state.versions(id), room.take(state, volume));
         let (parent, era) = (state.parent_info_within(volume, &mut room), state.era(id));
-        Ok(OpenedVolume { parent, era, writer, encryption: state.opened_encryption(id), ..opened })
+        let (encryption, serial) = (state.opened_encryption(id), Some(state.identity(id).serial));
+        Ok(OpenedVolume { parent, era, writer, encryption, serial, ..opened })
     }
 }
 
@@ -104,5 +105,6 @@ fn opened(id: VolumeId, volume: &Volume, versions: VolumeVersions, page: ChunkPa
         seizures: volume.seizures_for(volume.is_borrowed()),
         writer: None,
         confirm_reads: volume.target_attachment().is_some(),
+        serial: None,
     }
 }

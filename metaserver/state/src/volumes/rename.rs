@@ -34,7 +34,7 @@ impl Change for OnVolume<Rename> {
         let lists = lists.collect::<Result<Vec<_>, _>>()?;
         let has_status = state.level() >= BACKUP_STATUS;
         for (scheduled, volumes) in state.tables.schedules.values_mut().zip(lists) {
-            let was_covered = covers(&scheduled.schedule, old);
+            let was_covered = scheduled.schedule.covers(old);
             scheduled.schedule.volumes = volumes;
             if was_covered && has_status {
                 add_former_name(scheduled, old, |name| state.index.volume_by_name.contains_key(name));
@@ -98,18 +98,11 @@ fn snapshot_things(old: &SnapshotName, new: &SnapshotName, state: &State) -> [Th
     [snapshot_thing(old, state), (ThingKind::Snapshot, new.to_string(), ChangeKind::Created)]
 }
 
-fn covers(schedule: &Schedule, volume: &str) -> bool {
-    schedule
-        .volumes
-        .iter()
-        .any(|entry| project_of(entry) == project_of(volume) && Schedule::entry_matches(entry, volume))
-}
-
 /// The volumes of a schedule after a rename, which must not silently end a volume's snapshots and backups.
 fn renamed_in(schedule: &Schedule, old: &str, new: &str, room: usize) -> Result<Vec<String>, Problem> {
     let mut volumes = schedule.volumes.clone();
     volumes.retain(|entry| entry != old);
-    if covers(schedule, old) && !covers(schedule, new) {
+    if schedule.covers(old) && !schedule.covers(new) {
         volumes.push(new.into());
     }
     if volumes.len() > room {
@@ -129,14 +122,14 @@ fn add_former_name(scheduled: &mut Scheduled, old: &str, is_used: impl Fn(&str) 
     }
     names.push(old.into());
     let mut seen = BTreeSet::new();
-    names.retain(|name| !covers(&scheduled.schedule, name) && seen.insert(name.clone()));
+    names.retain(|name| !scheduled.schedule.covers(name) && seen.insert(name.clone()));
 }
 
 impl State {
     /// The volumes that have taken over a former name of the schedule, and that no other schedule protects as well.
     pub fn uncovered_volumes(&self, scheduled: &Scheduled) -> Vec<String> {
         let is_substitute = |other: &&Scheduled| other.schedule.backup || !scheduled.schedule.backup;
-        let is_covered = |name| self.schedules().filter(is_substitute).any(|other| covers(&other.schedule, name));
+        let is_covered = |name| self.schedules().filter(is_substitute).any(|other| other.schedule.covers(name));
         let used = scheduled.former_names.iter().filter(|name| self.user_volume_id(name).is_ok());
         used.filter(|name| !is_covered(name.as_str())).cloned().collect()
     }
@@ -173,7 +166,7 @@ impl State {
 
     /// Schedules recognize their snapshots by name.
     fn check_unscheduled(&self, old: &SnapshotName, new: &SnapshotName) -> Result<(), Problem> {
-        for scheduled in self.schedules().filter(|scheduled| covers(&scheduled.schedule, &old.volume)) {
+        for scheduled in self.schedules().filter(|scheduled| scheduled.schedule.covers(&old.volume)) {
             let name = &scheduled.schedule.name;
             if is_stamped(&new.snapshot, name) {
                 return Err(conflict(format!("schedule '{name}' would delete {new} as its own: choose another name")));

@@ -11,8 +11,8 @@ use crate::machine::{
 use core::net::SocketAddr;
 use levee_probe::mutant;
 use levee_proto::api::{
-    ClaimForTarget, EventKind, FEATURE_CONFIRMED_READS, Problem, ReleaseFromTarget, SetPortal, SetReservations,
-    VolumeInfo,
+    ClaimForTarget, EventKind, FEATURE_CONFIRMED_READS, MAX_TARGET_ADDRESSES, Problem, ReleaseFromTarget, SetPortal,
+    SetReservations, VolumeInfo,
 };
 use levee_proto::{NodeId, VolumeId};
 
@@ -26,15 +26,24 @@ impl Change for OnNode<SetPortal> {
             text.parse::<SocketAddr>()
                 .is_ok_and(|it| it.port() != 0 && !it.ip().is_unspecified() && it.to_string() == *text)
         };
-        match self.request.address.as_ref().is_none_or(is_usable) {
+        let SetPortal { address, other_addresses } = &self.request;
+        if other_addresses.len() >= if address.is_some() { MAX_TARGET_ADDRESSES } else { 1 } {
+            return Err(invalid(format!("a target has an address, and at most {MAX_TARGET_ADDRESSES} in all")));
+        }
+        match address.iter().chain(other_addresses).all(is_usable) {
             true => Ok(()),
             false => Err(invalid("a portal is an IP address and a port, as in 10.0.0.1:3260")),
         }
     }
 
+    fn level(&self) -> u32 {
+        if self.request.other_addresses.is_empty() { ISCSI } else { crate::machine::SEVERAL_PORTALS }
+    }
+
     fn apply(&self, state: &mut State) -> Result<(), Problem> {
         let node = state.tables.nodes.get_mut(&self.node);
-        node.ok_or_else(|| not_found(format!("there is no node {}", self.node)))?.portal = self.request.address.clone();
+        let node = node.ok_or_else(|| not_found(format!("there is no node {}", self.node)))?;
+        (node.portal, node.other_portals) = (self.request.address.clone(), self.request.other_addresses.clone());
         Ok(())
     }
 }

@@ -1,8 +1,9 @@
 //! Changing the labels and the deletion protection of volumes and snapshots, and the other settings of volumes.
 
 use crate::machine::{
-    Answer, Change, LABEL_WEIGHT, LABELS, MOBILITY, OnSnapshot, OnVolume, Parent, STORAGE_CHANGES, State, TENANTS,
-    Thing, changed_labels, check_not_point, invalid, snapshot_thing, validate_failover, validate_label_changes,
+    Answer, Change, IDENTITIES, LABEL_WEIGHT, LABELS, MOBILITY, OnSnapshot, OnVolume, Operation, Parent,
+    STORAGE_CHANGES, State, TENANTS, Thing, changed_labels, check_not_point, conflict, invalid, snapshot_thing,
+    validate_failover, validate_label_changes,
 };
 use crate::volumes::storage::validate_storage;
 use levee_proto::api::{EventKind, Problem, SnapshotInfo, SnapshotState, UpdateVolume, VolumeInfo};
@@ -12,6 +13,9 @@ impl Change for OnVolume<UpdateVolume> {
     const LEVEL: u32 = LABELS;
 
     fn level(&self) -> u32 {
+        if self.request.identity.is_some() {
+            return IDENTITIES;
+        }
         if !self.request.storage().is_empty() {
             return STORAGE_CHANGES;
         }
@@ -23,6 +27,7 @@ impl Change for OnVolume<UpdateVolume> {
 
     fn validate(&self) -> Result<(), Problem> {
         validate_storage(self.request.storage())?;
+        self.request.identity.iter().try_for_each(|identity| identity.check()).map_err(invalid)?;
         validate_failover(self.request.failover.as_deref())?;
         validate_label_changes(&self.request.labels)
     }
@@ -39,6 +44,14 @@ impl Change for OnVolume<UpdateVolume> {
         state.check_own_storage(&state.tables.volumes[&id], storage)?;
         state.check_cold_class(&state.tables.volumes[&id], storage)?;
         let labels = changed_labels(&state.tables.volumes[&id].labels, &self.request.labels)?;
+        if let Some(identity) = self.request.identity.as_deref().filter(|wanted| **wanted != state.identity(id)) {
+            state.admit(id, Operation::SetIdentity)?;
+            if !state.shows_identities() {
+                return Err(conflict("some storage daemons cannot show other identifiers: upgrade them first"));
+            }
+            state.set_identity(id, identity);
+            state.tell(EventKind::Volume, &self.name, "has other identifiers now");
+        }
         let change = state.update_volume(id, |volume| {
             volume.labels = labels;
             protect(&mut volume.protected, self.request.protected)
@@ -63,6 +76,9 @@ impl Change for OnSnapshot<UpdateVolume> {
     fn validate(&self) -> Result<(), Problem> {
         if self.request.failover.is_some() {
             return Err(invalid("a snapshot has the failover policy of its volume: change it there"));
+        }
+        if self.request.identity.is_some() {
+            return Err(invalid("the identifiers of a snapshot cannot be set"));
         }
         if !self.request.storage().is_empty() {
             return Err(invalid("a snapshot has the class and copies of its volume: change them there"));

@@ -132,7 +132,16 @@ fn replicate(state: &mut State) -> Result<(), Problem> {
 fn greet(state: &mut State) -> Result<(), Problem> {
     let group = state.replication_group("g", 0)?.id;
     let (role, points, addresses) = (SiteRole::Primary, Vec::new(), vec!["127.0.0.1:1".into()]);
-    let peer = SiteState { role, term: 2, is_origin: false, is_suspended: false, points, receiving: None };
+    let peer = SiteState {
+        role,
+        term: 2,
+        is_origin: false,
+        is_suspended: false,
+        points,
+        receiving: None,
+        protocol: None,
+        replaced_term: None,
+    };
     let greeting =
         Greeting { group, name: "g".into(), settings: Default::default(), addresses, is_new: false, state: peer };
     let step = ReplicatorStep::Accept { node: "n1".into(), greeting };

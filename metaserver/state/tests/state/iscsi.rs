@@ -148,7 +148,10 @@ fn the_last_initiator_takes_attachment_and_reservations_along_and_a_guest_keeps_
 #[test]
 fn malformed_names_secrets_portals_and_tables_are_refused() {
     let mut state = exported();
-    let portal = |text: &str| OnNode { node: NodeId(1), request: SetPortal { address: Some(text.into()) } };
+    let portal = |text: &str| OnNode {
+        node: NodeId(1),
+        request: SetPortal { address: Some(text.into()), ..Default::default() },
+    };
     let without_holder = Reservations { registrations: Vec::new(), ..table(1, 1) };
     let commands: [Command; 6] = [
         on("v", Allow { initiator: "host".into(), ..allow(0) }).into(),

@@ -2,8 +2,8 @@
 
 use crate::common::*;
 use levee_meta_state::{
-    Allow, Command, Decider, DeleteGroup, DeleteVolume, Detach, EnableFeature, EndJob, OnGroup, OnVolume,
-    RecordFindings, Recover, Rejoin, State,
+    AdoptVolumes, Allow, Attach, Command, Decider, DeleteGroup, DeleteVolume, Demote, DemotionCheck, Detach,
+    EnableFeature, EndJob, OnGroup, OnVolume, RecordFindings, Recover, Rejoin, Resync, Rollback, State, VerifyGroup,
 };
 use levee_proto::api::*;
 use uuid::Uuid;
@@ -270,4 +270,117 @@ fn an_old_point_is_replaced_unless_the_standby_has_begun_with_it() {
         assert_eq!((group.delivered, group.point(next).is_some()), (Some(base), is_kept), "{age_ms} {has_begun}");
         assert_eq!(site.step(ReplicatorStep::Take).is_ok(), !is_kept);
     }
+}
+
+fn peer(role: SiteRole, term: u64, replaced_term: Option<u64>) -> SiteState {
+    let (points, protocol) = (Vec::new(), Some(2));
+    SiteState { role, term, is_origin: false, is_suspended: false, points, receiving: None, protocol, replaced_term }
+}
+
+impl Site {
+    fn hear(&mut self, peer: SiteState) -> ReplicationGroup {
+        self.step(ReplicatorStep::Claim { node: "n1".into() }).unwrap();
+        self.step(ReplicatorStep::Heard { peer }).unwrap();
+        self.state.replication_group("g", 0).unwrap()
+    }
+}
+
+#[test]
+fn of_two_independent_promotions_neither_wins() {
+    for other_term in [2, 4] {
+        let mut site = Site::primary();
+        site.state.apply(&on(Demote)).unwrap();
+        assert_eq!(site.state.apply(&on(PromoteGroup { force: true, content: None })).unwrap().term, 3);
+        let met = site.hear(peer(SiteRole::Primary, other_term, Some(1)));
+        assert_eq!((met.role, met.is_contested, &met.status[..]), (SiteRole::Primary, true, "two primaries"));
+        assert_eq!(site.state.clone().apply(&on(Rejoin)).unwrap().role, SiteRole::Standby);
+        let followed = site.hear(peer(SiteRole::Standby, other_term.max(3), Some(1)));
+        assert!(followed.role == SiteRole::Primary && !followed.has_two_primaries && followed.term > other_term);
+        assert_eq!(site.hear(peer(SiteRole::Primary, 6, Some(followed.term))).role, SiteRole::Superseded);
+    }
+}
+
+#[test]
+fn a_rejoin_ends_the_jobs_of_the_abandoned_history() {
+    let mut site = Site::primary();
+    let request = BeginJob { id: uuid(1), kind: JobKind::Import, by: "levee".into(), stream: None };
+    site.state.apply(&OnVolume { name: "v".into(), request }).unwrap();
+    site.hear(peer(SiteRole::Primary, 2, Some(1)));
+    site.state.apply(&on(Rejoin)).unwrap();
+    assert_eq!(site.state.volume_named("v").unwrap().job, None);
+}
+
+#[test]
+fn a_standby_takes_the_size_and_the_identity_of_the_primary_and_is_promoted_after_two_confirmations() {
+    let mut site = Site::standby();
+    let GroupProgress { settings, mut volumes, .. } = site.step(ReplicatorStep::Look).unwrap();
+    let identity = DiskIdentity { serial: "root".into(), ..DiskIdentity::legacy(uuid(1), levee_proto::VolumeId(9)) };
+    (volumes[0].size, volumes[0].identity) = (GIB / 2, Some(identity.clone()));
+    let offer = Offer { point: uuid(8), term: 1, is_final: true, base: None, volumes, in_base: vec![], settings };
+    site.step(ReplicatorStep::Begin { offer }).unwrap();
+    site.step(ReplicatorStep::Commit { at_ms: 0 }).unwrap();
+    site.seal();
+    site.step(ReplicatorStep::Delivered { point: uuid(8), sent_bytes: 0 }).unwrap();
+    let volume = site.state.volume_named("v").unwrap();
+    assert_eq!((volume.size, volume.identity), (GIB / 2, Some(identity.into())));
+    let mut check = DemotionCheck::default();
+    for _ in 0..2 {
+        assert!(!check.is_passed(&site.state, "g"));
+        site.step(ReplicatorStep::Confirm { point: uuid(8), at_ms: 0, settings: None }).unwrap();
+    }
+    assert!(check.is_passed(&site.state, "g") && !DemotionCheck::default().is_passed(&site.state, "g"));
+}
+
+#[test]
+fn a_difference_is_reported_until_its_volume_is_resynchronized() {
+    let mut site = Site::primary();
+    let point = site.take_point().id;
+    site.step(ReplicatorStep::Delivered { point, sent_bytes: 0 }).unwrap();
+    site.state.apply(&on(VerifyGroup)).unwrap();
+    let from = site.step(ReplicatorStep::Look).unwrap().verifying.unwrap();
+    for _ in 0..2 {
+        site.step(ReplicatorStep::Compared { from, to: None, differing_bytes: 4096, problem: None }).unwrap();
+    }
+    let group = site.state.replication_group("g", 0).unwrap();
+    assert_eq!((&group.status[..], group.verification.unwrap().differing_bytes["v"]), ("differs", 4096));
+    assert_ne!(site.state.apply(&on(Resync(vec!["v".into()]))).unwrap().status, "differs");
+    assert_eq!(site.step(ReplicatorStep::Claim { node: "n1".into() }).unwrap().points, []);
+}
+
+#[test]
+fn half_an_adopted_volume_is_unusable_until_it_is_rolled_back() {
+    let mut site = Site::standby();
+    create(&mut site.state, "w", GIB, 3).unwrap();
+    let missing = MissingVolume { key: uuid(9), name: "w".into(), reason: "it exists".into(), encrypted: false };
+    site.step(ReplicatorStep::Missing { volumes: vec![missing] }).unwrap();
+    site.state.apply(&on(AdoptVolumes(vec!["w".into()]))).unwrap();
+    assert_eq!(site.state.apply(&on(PromoteGroup { force: true, content: None })).unwrap().volumes, ["v"]);
+    site.state.check().unwrap();
+    let attach = Attach { name: "w".into(), node: None, alive: everyone(&site.state) };
+    assert_refused(site.state.apply(&attach), "is incomplete");
+    site.state.apply(&Rollback(SnapshotName::parse("w@unshipped-1").unwrap())).unwrap();
+    site.state.apply(&attach).unwrap();
+}
+
+#[test]
+fn a_planned_switch_does_not_enlarge_a_volume() {
+    let mut site = Site::primary();
+    let GroupProgress { name, settings, mut volumes, .. } = site.step(ReplicatorStep::Look).unwrap();
+    site.step(ReplicatorStep::Open).unwrap();
+    let epoch = open(&mut site.state, "v", 101).unwrap().epoch;
+    allocate(&mut site.state, "v", epoch, &[15]).unwrap();
+    let state = peer(SiteRole::Primary, 2, Some(1));
+    site.hear(state.clone());
+    site.state.apply(&on(Rejoin)).unwrap();
+    let addresses = vec!["127.0.0.1:1".into()];
+    let greeting = Greeting { group: site.group, name, settings, addresses, is_new: false, state };
+    site.step(ReplicatorStep::Accept { node: "n1".into(), greeting }).unwrap();
+    site.seal();
+    volumes[0].size = GIB / 2;
+    let offer = Offer { point: uuid(8), term: 2, is_final: true, base: None, volumes, in_base: vec![], settings };
+    site.step(ReplicatorStep::Begin { offer }).unwrap();
+    site.step(ReplicatorStep::Commit { at_ms: 0 }).unwrap();
+    site.seal();
+    site.step(ReplicatorStep::Delivered { point: uuid(8), sent_bytes: 0 }).unwrap();
+    assert_refused(site.state.apply(&on(PromoteGroup::default())), "because of its snapshot 'unshipped-1'");
 }

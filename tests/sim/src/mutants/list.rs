@@ -39,9 +39,11 @@ pub const MUTANTS: &[&str] = &[
     "a pack is committed after a write",
     "a pack is given up unconfirmed",
     "a pack is not sealed",
+    "a pack merges versions across a rollback",
     "a pack omits late writes",
     "a pack omits snapshots",
     "a pack omits tombstones",
+    "a pack without an index is dropped",
     "a packed ancestor reads as zeros",
     "a packed block is not checked",
     "a packed chunk counts as freed",
@@ -106,6 +108,7 @@ pub const MUTANTS: &[&str] = &[
     "fences left out of checkpoints",
     "flattening overwrites a pack",
     "gateways are known by name",
+    "half an adopted volume can be used",
     "later pages of a fence are ignored",
     "log goes on after a failed write",
     "log not synced",
@@ -175,6 +178,8 @@ pub const MUTANTS: &[&str] = &[
 
 /// Those that random faults seldom bring about, and the test that finds them.
 pub const FOUND_BY_TEST: &[(&str, &str)] = &[
+    ("half an adopted volume can be used", "replication::half_an_adopted_volume_is_unusable_until_it_is_rolled_back"),
+    ("a pack without an index is dropped", "pack_aging::a_pack_without_an_index_goes_once_it_is_overwritten"),
     (
         "a newcomer trusts old writes",
         "gateway::chunk::replica_set::tests::a_newcomer_still_misses_the_block_of_an_old_write_that_it_is_sent",

@@ -1,6 +1,6 @@
 //! What must hold at every moment, and in the end.
 
-use super::cluster::Content;
+use super::cluster::{Cluster, Content};
 use super::world::World;
 use levee_proto::api::*;
 use levee_proto::{Version, VolumeId};
@@ -15,6 +15,7 @@ pub struct Ledger {
     sites: [SiteLedger; 2],
     may_lose_points: bool,
     has_shared: bool,
+    is_salvaged: bool,
     /// Of a volume that all points have had, unless it was removed.
     first_key: Option<Uuid>,
 }
@@ -27,6 +28,8 @@ struct SiteLedger {
     history: Vec<(BTreeMap<VolumeId, Content>, Option<u64>)>,
     /// Points that were complete here at some time.
     had: BTreeSet<Uuid>,
+    /// The last term in which it has sent.
+    led: u64,
     /// Snapshots from rejoins.
     kept: Vec<(VolumeId, Version, Content)>,
 }
@@ -72,7 +75,7 @@ pub fn gives_up_points(world: &World) {
 pub fn salvaged(world: &World, at: usize, id: VolumeId) {
     {
         let mut ledger = world.ledger.borrow_mut();
-        ledger.may_lose_points = true;
+        (ledger.may_lose_points, ledger.is_salvaged) = (true, true);
         ledger.sites[at].kept.clear();
         // Its clones have changed too.
         ledger.sites[at].expected.iter_mut().for_each(|(id, content)| *content = world.sites[at].head(*id));
@@ -92,6 +95,12 @@ pub fn site(world: &World, at: usize) {
         self::point(world, at, &mut ledger, &group, point);
     }
     let Some(other) = world.sites[1 - at].progress() else { return };
+    let is_outdone = group.state.role == SiteRole::Superseded && other.state.term == group.state.term;
+    let has_known = other.state.replaced_term.is_none_or(|term| term >= ledger.sites[at].led) || ledger.is_salvaged;
+    world.ensure(!is_outdone || has_known, "no primary is superseded unknowingly", || format!("{:?}", other.state));
+    if group.state.role.sends() {
+        ledger.sites[at].led = group.state.term;
+    }
     let is_shared = group.state.points.iter().any(|point| other.state.points.contains(point));
     ledger.has_shared |= is_shared || group.delivered.is_some() && group.state.role.sends();
     // A point ends with the last of its volumes.
@@ -121,17 +130,27 @@ fn volumes(world: &World, at: usize, ledger: &mut Ledger, group: Option<&GroupPr
         world.ensure(!cluster.has_usual_socket(id), "no guest reaches a standby", || name.clone());
         let Some(expected) = ledger.sites[at].expected.remove(&id) else { continue };
         let newest = group.points.last().and_then(|point| Some((point.id, point.snapshot(member.key)?)));
-        let is_kept = newest.is_some_and(|(point, snapshot)| {
-            let is_visible = snapshot.name.starts_with("unshipped");
-            ledger.sites[at].kept.extend(is_visible.then(|| (id, snapshot.version, expected.clone())));
-            (is_visible || ledger.sites[1 - at].had.contains(&point))
-                && cluster.snapshot(id, snapshot.version) == Some(expected)
-        });
+        let adopted = newest.is_none().then(|| newest_unshipped(cluster, id)).flatten();
+        ledger.sites[at].kept.extend(adopted.map(|version| (id, version, expected.clone())));
+        let is_adopted = adopted.is_some_and(|version| cluster.snapshot(id, version).as_ref() == Some(&expected));
+        let is_kept = is_adopted
+            || newest.is_some_and(|(point, snapshot)| {
+                let is_visible = snapshot.name.starts_with("unshipped");
+                ledger.sites[at].kept.extend(is_visible.then(|| (id, snapshot.version, expected.clone())));
+                (is_visible || ledger.sites[1 - at].had.contains(&point))
+                    && cluster.snapshot(id, snapshot.version) == Some(expected)
+            });
         world.ensure(is_kept, "a site that becomes the standby loses nothing", || name.clone());
     }
     if has_changed {
         ledger.sites[at].record();
     }
+}
+
+fn newest_unshipped(cluster: &Cluster, id: VolumeId) -> Option<Version> {
+    let state = cluster.state.borrow();
+    let mut snapshots = state.volume(id)?.history().snapshots.iter();
+    snapshots.rfind(|(_, snapshot)| snapshot.name.starts_with("unshipped")).map(|(version, _)| *version)
 }
 
 /// A point is one moment of the primary, as recent as it says, and the same at both sites for ever.
@@ -153,6 +172,8 @@ fn point(world: &World, at: usize, ledger: &mut Ledger, group: &GroupProgress, p
         });
     }
     let known = ledger.points.entry(point.id).or_default();
+    let is_whole = !point.is_final || is_new || contents.len() == known.len() || point.term < group.state.term;
+    world.ensure(is_whole, "a final point has all volumes", || format!("{point:?}"));
     for (key, id, content) in contents {
         let first = known.entry(key).or_insert_with(|| content.clone());
         world.ensure(*first == content, "a point is the same at both sites", || {
@@ -173,6 +194,16 @@ pub fn step(world: &World, step: &ReplicatorStep, group: &GroupProgress) {
         }
         ReplicatorStep::Begin { .. } if group.plans.iter().any(|plan| plan.zero_to > 0) => {
             world.reach("a full copy replaced data")
+        }
+        ReplicatorStep::Compared { differing_bytes, .. } => {
+            world.reach("a window was verified");
+            let is_suspect = world.ledger.borrow().is_salvaged;
+            world
+                .ensure(*differing_bytes == 0 || is_suspect, "equal sites pass a verification", || format!("{step:?}"));
+        }
+        ReplicatorStep::Missing { volumes } if !volumes.is_empty() => world.reach("a volume was left out"),
+        ReplicatorStep::Heard { peer } if peer.role.sends() && group.state.role.sends() => {
+            world.reach("two primaries met");
         }
         ReplicatorStep::Commit { .. } => world.reach("a point arrived"),
         ReplicatorStep::Confirm { .. } => world.reach("an idle point was confirmed"),

@@ -22,10 +22,13 @@ use world::World;
 
 /// The deliberate bugs in the state machine and the replicator.
 pub const SITE_MUTANTS: &[&str] = &[
+    "a comparison keeps surplus blocks",
     "a demoted site follows at once",
+    "a final point may lack a volume",
     "a forced promotion keeps half a transfer",
     "a full copy sends no zeros",
     "a higher term is ignored",
+    "a promotion does not ask the other site",
     "a promotion needs no final point",
     "a rejoin keeps no snapshot",
     "a replaced session goes on",
@@ -40,9 +43,11 @@ pub const SITE_MUTANTS: &[&str] = &[
     "an unsealed point is acknowledged",
     "another transfer is resumed",
     "attached volumes are demoted",
+    "checksums are not compared",
     "each volume has its own moment",
     "progress is recorded before the write",
     "the base is dropped too early",
+    "the higher of two forced terms wins",
     "writes look idle",
 ];
 

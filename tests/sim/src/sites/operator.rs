@@ -6,7 +6,10 @@ use super::gateways::serving;
 use super::world::{GROUP, World};
 use levee_core::ports::Runtime;
 use levee_core::sync::timeout;
-use levee_meta_state::{Attach, BeginSnapshots, Change, Demote, Detach, OnGroup, OnVolume, Rejoin, SyncGroup};
+use levee_meta_state::{
+    AdoptVolumes, Attach, BeginSnapshots, Change, Demote, DemotionCheck, Detach, OnGroup, OnVolume, Rejoin, Resync,
+    SyncGroup, VerifyGroup,
+};
 use levee_proto::VolumeId;
 use levee_proto::api::*;
 use std::fmt::Debug;
@@ -100,6 +103,22 @@ fn detach(world: &World, site: usize) {
     }
 }
 
+/// Waits for the other site's confirmation, as the API does.
+async fn promote_plainly(world: &World, site: usize) -> bool {
+    let (mut check, other) = (DemotionCheck::default(), world.sites[1 - site].group());
+    for _ in 0..40 {
+        if check.is_passed(&world.sites[site].state.borrow(), GROUP) {
+            let own = world.sites[site].group().filter(|group| group.role == SiteRole::Standby);
+            let is_promoted = promote(world, site, false);
+            let is_stale = is_promoted && own.zip(other).is_some_and(|(own, other)| other.term > own.term);
+            world.ensure(!is_stale, "a planned switch loses nothing", || "the demotion had been undone".into());
+            return is_promoted;
+        }
+        world.rt.sleep(Duration::from_millis(200)).await;
+    }
+    false
+}
+
 fn promote(world: &World, site: usize, force: bool) -> bool {
     let contents = [None, Some(PromotedContent::Point), Some(PromotedContent::Current)];
     contents.into_iter().take(if force { 3 } else { 1 }).any(|content| {
@@ -126,7 +145,11 @@ pub async fn run(world: Rc<World>) {
                 }
                 on_group(&world, site, Demote);
                 world.pause(8000).await;
-                promote(&world, 1 - site, false);
+                if world.one_in(4) && promote(&world, site, true) {
+                    world.reach("a demotion was undone");
+                    attach(&world, site);
+                }
+                promote_plainly(&world, 1 - site).await;
                 attach(&world, 1 - site);
             }
             5 => {
@@ -136,12 +159,13 @@ pub async fn run(world: Rc<World>) {
             6 | 7
                 if world.sites[site]
                     .group()
-                    .is_some_and(|it| it.role == SiteRole::Superseded || it.suspended.is_some()) =>
+                    .is_some_and(|it| it.role == SiteRole::Superseded || it.suspended.is_some() || it.is_contested) =>
             {
                 detach(&world, site);
                 on_group(&world, site, Rejoin);
             }
-            6 | 7 => _ = on_group(&world, site, SyncGroup),
+            6 => _ = on_group(&world, site, SyncGroup),
+            7 => _ = on_group(&world, site, VerifyGroup),
             _ => _ = use_volumes(&world, site),
         }
     }
@@ -153,7 +177,16 @@ fn use_volumes(world: &World, site: usize) -> Option<()> {
     let members = cluster.group()?.volumes;
     let (name, is_small) = (world.pick(members.clone())?, cluster.volumes().len() < 6);
     let update = UpdateReplicationGroup::default();
-    match world.between(0, 6) {
+    match world.between(0, 9) {
+        7 => {
+            check::gives_up_points(world);
+            on_group(world, site, Resync(vec![name]));
+        }
+        // The standby then has a volume of that name already.
+        8 if on_group(world, site, UpdateReplicationGroup { remove: vec![name.clone()], ..update.clone() }) => {
+            on_group(world, site, UpdateReplicationGroup { add: vec![name], ..update });
+        }
+        9 => adopt(world, site),
         0 if is_small => _ = on_group(world, site, UpdateReplicationGroup { add: vec![create(world, site)], ..update }),
         // A clone from a drill.
         1 => {
@@ -190,6 +223,14 @@ fn use_volumes(world: &World, site: usize) -> Option<()> {
     None
 }
 
+fn adopt(world: &World, site: usize) {
+    for missing in world.sites[site].group().into_iter().flat_map(|group| group.missing) {
+        if on_group(world, site, AdoptVolumes(vec![missing.name])) {
+            world.reach("a volume was adopted");
+        }
+    }
+}
+
 /// Follows the advice until both sites are equal.
 pub async fn settle(world: &World) {
     let (end, winner) = (world.rt.now() + SETTLE_LIMIT, world.between(0, 1) as usize);
@@ -205,15 +246,16 @@ pub async fn settle(world: &World) {
         for site in [winner, 1 - winner] {
             let (Some(group), other) = (&groups[site], groups[1 - site].as_ref()) else { continue };
             if !leads(group) && !other.is_some_and(leads) {
-                if promote(world, site, false) || world.one_in(3) && promote(world, site, true) {
+                if promote_plainly(world, site).await || world.one_in(3) && promote(world, site, true) {
                     break;
                 }
             } else if group.role == SiteRole::Superseded && other.is_some_and(|other| other.term < group.term) {
                 promote(world, site, true);
-            } else if !leads(group) {
+            } else if !leads(group) || group.is_contested && site != winner {
                 detach(world, site);
                 on_group(world, site, Rejoin);
-                free_names(world, site, &group.volumes);
+                adopt(world, site);
+                free_names(world, site, &world.sites[site].group().map(|it| it.volumes).unwrap_or_default());
             }
         }
     }

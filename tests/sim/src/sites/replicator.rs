@@ -78,7 +78,7 @@ fn apply(world: &World, site: usize, request: &ReplicatorRequest) -> Result<Grou
         ReplicatorStep::Look => world.sites[site].state.borrow().look_at_group(request, world.clock_ms(site)),
         _ => world.apply(site, request),
     };
-    let group = group.map_err(|problem| Error::failed(problem.detail))?;
+    let group = group.map_err(|problem| Error::new(ErrorKind::Refused, problem.detail))?;
     check::step(world, &request.step, &group);
     Ok(group)
 }
@@ -138,6 +138,13 @@ impl Site for Replicator {
 
     async fn mapped(&self, snapshot: &str, _: u64) -> Result<Vec<ByteRange>> {
         Ok(ranges(self.world.sites[self.site].head(self.gateway(snapshot)?.volume).into_keys()))
+    }
+
+    async fn map_page(&self, name: &str, offset: u64) -> Result<DataMap> {
+        self.world.latency().await;
+        let end = offset + self.world.between(1, 8) * BLOCK;
+        let blocks = self.world.sites[self.site].head(self.gateway(name)?.volume).into_keys();
+        Ok(DataMap { ranges: ranges(blocks.filter(|block| (offset..end).contains(&(block * BLOCK)))), end })
     }
 
     async fn open(&self, name: &str) -> Result<Socket> {

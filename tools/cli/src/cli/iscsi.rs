@@ -15,15 +15,16 @@ and takes over when that fails. iSCSI is not encrypted.
 
 Examples:
   levee target
-  levee target --listen 10.0.0.1:3260")]
+  levee target --listen 10.0.0.1:3260 --listen 10.0.1.1:3260")]
 pub struct Target {
-    /// Listen on this address
+    /// Listen on this address; repeat it for further networks
     #[arg(long, value_name = "IP:PORT", value_parser = levee_options::socket_address)]
     #[arg(default_value = "127.0.0.1:3260")]
-    pub listen: SocketAddr,
-    /// The address at which initiators and other targets reach it [default: that of --listen, or else its node's]
+    pub listen: Vec<SocketAddr>,
+    /// The address at which initiators and other targets reach it; may be repeated [default: that of --listen, or else
+    /// its node's]
     #[arg(long, value_name = "IP:PORT", value_parser = levee_options::socket_address)]
-    pub advertise: Option<SocketAddr>,
+    pub advertise: Vec<SocketAddr>,
     /// The node whose storage daemon serves its volumes [default: the one on this host]
     #[arg(long, value_parser = values::name)]
     pub node: Option<String>,

@@ -68,6 +68,22 @@ Examples:
     },
     /// Start a cycle now, and wait until the standby has all earlier writes
     Sync(Waiting),
+    /// Compare the data of both sites by checksums, while replication continues
+    #[command(
+        after_help = "Run it at the primary. It fails if anything differs.\n\nExample:\n  levee replication verify db"
+    )]
+    Verify(Waiting),
+    /// Compare volumes by checksums, and overwrite what differs at the standby
+    #[command(after_help = "Run it at the primary.\n\nExample:\n  levee replication resync db db-data")]
+    Resync(Members),
+    /// Use existing volumes of this site as the standbys, so that only differences are sent
+    #[command(after_help = "\
+Run it at the standby, after the group has got volumes with these names at the primary. They must be detached, and \
+their present data is kept in snapshots.
+
+Example:
+  levee replication adopt db db-data")]
+    Adopt(Members),
     /// Begin a planned switch: refuse attachments, and wait until the standby has everything
     #[command(after_help = "\
 The volumes must be detached. Afterwards, run `levee replication promote` at the other site.
@@ -89,7 +105,7 @@ Example:
         #[arg(long, value_enum, requires = "force")]
         content: Option<Content>,
     },
-    /// Make a superseded or suspended site the standby; its data is kept in snapshots
+    /// Make one of two primaries, or a suspended site, the standby; its data is kept in snapshots
     #[command(after_help = "The volumes must be detached.\n\nExample:\n  levee replication rejoin db")]
     Rejoin {
         #[command(flatten)]

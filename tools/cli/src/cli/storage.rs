@@ -39,6 +39,12 @@ pub struct SetVolume {
     pub name: String,
     #[command(flatten)]
     pub storage: Storage,
+    /// The serial number that guests see, up to 20 characters; the volume must be detached
+    #[arg(long)]
+    pub serial: Option<String>,
+    /// The WWID that iSCSI initiators see, as an NAA designator in hexadecimal
+    #[arg(long, value_name = "HEX")]
+    pub wwid: Option<String>,
 }
 
 #[derive(Args)]

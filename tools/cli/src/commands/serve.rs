@@ -20,9 +20,10 @@ pub async fn nbd(args: &Nbd, global: &Global, out: &Output) -> Result<()> {
 
 pub async fn target(args: &Target, global: &Global, out: &Output) -> Result<()> {
     let (node, max_sessions) = (args.node.clone(), args.max_connections.into());
-    let options = iscsi::Options { listen: args.listen, advertise: args.advertise, node, max_sessions };
-    let ready = |portal: &str, node: &str| {
-        out.result(&json!({ "address": portal, "node": node }), || format!("Serving iSCSI on {portal} for {node}."))
+    let options = iscsi::Options { listen: args.listen.clone(), advertise: args.advertise.clone(), node, max_sessions };
+    let ready = |portals: &[String], node: &str| {
+        let document = json!({ "address": portals[0], "addresses": portals, "node": node });
+        out.result(&document, || format!("Serving iSCSI on {} for {node}.", portals.join(" and ")))
     };
     iscsi::serve(connect_service(global)?, &options, ready).await
 }

@@ -3,16 +3,40 @@
 use crate::cli::{SetType, SetVolume};
 use crate::errors::Usage;
 use crate::output::{Output, local};
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use levee_api_client::MetaClient;
 use levee_host::settings::settings;
-use levee_proto::api::{StorageSettings, UpdateVolume, VolumeInfo, VolumeType};
+use levee_proto::api::{DiskIdentity, StorageSettings, UpdateVolume, VolumeInfo, VolumeType};
 
 pub async fn set_volume(meta: &MetaClient, args: &SetVolume, out: &Output) -> Result<()> {
     let wanted @ StorageSettings { class, copies } = args.storage.settings();
-    ensure!(!wanted.is_empty(), Usage("nothing to change: give --class or --copies".into()));
-    let volume = meta.update_volume(&args.name, &UpdateVolume { class, copies, ..UpdateVolume::default() }).await?;
-    out.result(&volume, || describe(&volume))
+    let identity = wanted_identity(meta, args).await?;
+    let is_empty = wanted.is_empty() && identity.is_none();
+    ensure!(!is_empty, Usage("nothing to change: give --class or --copies, or --serial or --wwid".into()));
+    let volume =
+        meta.update_volume(&args.name, &UpdateVolume { class, copies, identity, ..Default::default() }).await?;
+    out.result(&volume, || match volume.identity.as_deref().filter(|_| wanted.is_empty()) {
+        Some(it) => format!("Volume {} has the serial number {} and the WWID {}.", volume.name, it.serial, it.wwid),
+        None => describe(&volume),
+    })
+}
+
+async fn wanted_identity(meta: &MetaClient, args: &SetVolume) -> Result<Option<Box<DiskIdentity>>> {
+    if args.serial.is_none() && args.wwid.is_none() {
+        return Ok(None);
+    }
+    let current = meta.volume(&args.name).await?.identity;
+    let mut identity = current.context("these meta servers cannot set identifiers: upgrade them")?;
+    if let Some(serial) = &args.serial {
+        identity.serial.clone_from(serial);
+    }
+    if let Some(wwid) = &args.wwid {
+        let wwid = wwid.to_ascii_lowercase();
+        // The forms of lsblk and of Linux's sysfs. A T10 designator would take precedence in some tools.
+        (identity.wwid, identity.scsi_serial) = (wwid.trim_start_matches("0x").trim_start_matches("naa.").into(), None);
+    }
+    identity.check().map_err(Usage)?;
+    Ok(Some(identity))
 }
 
 pub async fn set_type(meta: &MetaClient, args: &SetType) -> Result<VolumeType> {

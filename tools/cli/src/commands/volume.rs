@@ -202,6 +202,7 @@ fn describe(volume: &VolumeInfo, used: &usage::Found, snapshots: &[SnapshotInfo]
     lines.extend(initiators::lines(volume));
     lines.extend(volume.migration.iter().map(|it| format!("Migration   from {} to {}", it.source, it.target)));
     lines.extend(volume.failover.iter().map(|policy| format!("Failover    {policy}")));
+    lines.extend(volume.identity.iter().map(|it| format!("Identity    serial {}, WWID {}", it.serial, it.wwid)));
     lines.push(format!("State       {}", volume.status));
     if !snapshots.is_empty() {
         lines.push(snapshot_line(snapshots));

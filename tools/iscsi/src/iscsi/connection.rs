@@ -35,6 +35,8 @@ const WARM_RESET: u8 = 6;
 const COLD_RESET: u8 = 7;
 
 struct Pending {
+    /// In the order of arrival.
+    number: u64,
     command: Command,
     task: Rc<Task>,
     /// Until the command has all its data.
@@ -53,6 +55,11 @@ struct Connection {
     has_output: Notify,
     has_room: Notify,
     command_ended: Notify,
+    arrivals: Cell<u64>,
+    /// Some command has restricted the order. Most initiators never send one.
+    has_order: Cell<bool>,
+    /// A command has ended or was aborted, or responses were sent.
+    order_changed: Notify,
 }
 
 /// Returns when the connection has ended, and no command of the session runs any more.
@@ -63,7 +70,8 @@ pub async fn serve(
     unit: Rc<Unit>,
     session: Rc<Session>,
 ) -> Result<()> {
-    let (commands, immediate, has_output, has_room, command_ended) = Default::default();
+    let (commands, immediate, has_output, has_room, command_ended, arrivals, has_order, order_changed) =
+        Default::default();
     let sender = RefCell::new(sender);
     let this = Rc::new(Connection {
         cluster,
@@ -75,6 +83,9 @@ pub async fn serve(
         has_output,
         has_room,
         command_ended,
+        arrivals,
+        has_order,
+        order_changed,
     });
     let (input, mut output) = tokio::io::split(stream);
     let mut sending = std::io::Cursor::new(Vec::new());
@@ -85,6 +96,7 @@ pub async fn serve(
         Err(error) = this.send(&mut output, &mut sending) => Err(error.into()),
     };
     this.session.close();
+    this.note_order();
     if let Ok(Some(logout)) = &outcome {
         this.session.drained().await;
         this.sender.borrow_mut().respond(Header::reply(LOGOUT + RESPONSE, FINAL, logout), &[]);
@@ -116,6 +128,7 @@ impl Connection {
                 self.has_output.notified().await;
             } else {
                 self.has_room.notify_one();
+                self.note_order();
                 output.write_all_buf(sending).await?;
             }
         }
@@ -180,7 +193,8 @@ impl Connection {
             return Ok(());
         }
         let (task, collector) = (Rc::new(Task::new(self.session.clone())), Some(Collector::new(&command, data)));
-        let mut pending = Pending { command, task, collector };
+        self.has_order.set(self.has_order.get() || command.restricts_order());
+        let mut pending = Pending { number: self.arrivals.replace(self.arrivals.get() + 1), command, task, collector };
         self.advance(&mut pending);
         self.commands.borrow_mut().insert(tag, pending);
         Ok(())
@@ -197,15 +211,30 @@ impl Connection {
         Ok(())
     }
 
-    fn advance(self: &Rc<Self>, Pending { command, task, collector }: &mut Pending) {
+    fn advance(self: &Rc<Self>, Pending { number, command, task, collector }: &mut Pending) {
         if let Some(complete) = collector.take_if(|collector| collector.is_complete()) {
-            spawn_local(self.clone().execute(*command, task.clone(), complete));
+            spawn_local(self.clone().execute(*number, *command, task.clone(), complete));
         } else if let Some(collector) = collector {
             self.with_sender(|sender| collector.request_more(command, sender));
         }
     }
 
-    async fn execute(self: Rc<Self>, command: Command, task: Rc<Task>, Collector { data, is_damaged, .. }: Collector) {
+    fn note_order(&self) {
+        if self.has_order.get() {
+            self.order_changed.notify_waiters();
+        }
+    }
+
+    fn must_wait(&self, number: u64, command: &Command) -> bool {
+        let is_behind = |other: &Pending| other.number < number && command.waits_for(&other.command);
+        self.commands.borrow().values().any(is_behind) || command.cdb().is_long_read() && self.sender.borrow().is_full()
+    }
+
+    async fn execute(self: Rc<Self>, number: u64, command: Command, task: Rc<Task>, collected: Collector) {
+        while self.has_order.get() && !task.is_given_up() && self.must_wait(number, &command) {
+            self.order_changed.notified().await;
+        }
+        let Collector { data, is_damaged, .. } = collected;
         let request = Request { unit: &self.unit, task: &task, cdb: command.cdb(), data, offered: command.offered() };
         let response =
             if is_damaged { Err(DATA_LOST_IN_TRANSIT) } else { scsi::execute(request, command.0.lun()).await };
@@ -216,6 +245,7 @@ impl Connection {
         } else {
             self.respond(&command, response);
         }
+        self.note_order();
     }
 
     fn respond(&self, command: &Command, response: Response) {
@@ -281,6 +311,7 @@ impl Connection {
             }
             pending.collector.is_none()
         });
+        self.note_order();
         let mut sender = self.sender.borrow_mut();
         let mut overtaken = sender.overtaken_by(request);
         overtaken.retain(|number| only.is_none_or(|(_, wanted)| wanted == *number && aborted.is_empty()));

@@ -37,7 +37,7 @@ fn list(pairs: &[(&str, &str)], targets: &[&str], directory: &Directory) -> Vec<
     };
     for target in targets.iter().filter(|name| ["All", ""].contains(wanted) || name.eq_ignore_ascii_case(wanted)) {
         keys::put(&mut out, "TargetName", target);
-        for portal in directory.portals.iter().take(MAX_LISTED_PORTALS) {
+        for portal in directory.portals.iter().flatten().take(MAX_LISTED_PORTALS) {
             keys::put(&mut out, "TargetAddress", format_args!("{portal},{PORTAL_GROUP}"));
         }
     }

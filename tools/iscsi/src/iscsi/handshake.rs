@@ -5,11 +5,12 @@ use super::keys;
 use super::login::{Login, Progress, Purpose, Status};
 use super::pdu::{self, Digests, Header, LOGIN, Pdu};
 use super::sender::Sender;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Directory};
 use crate::limits::{LOGIN_SEGMENT, MAX_LOGIN_STEPS};
 use crate::scsi::PORTAL_GROUP;
 use anyhow::{Result, ensure};
 use levee_proto::api::InitiatorAccess;
+use std::net::IpAddr;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// An initiator that has proven its access to a volume, and waits for the last response of its login.
@@ -17,6 +18,8 @@ pub struct Applicant {
     pub target: String,
     pub access: InitiatorAccess,
     pub isid: String,
+    /// The address at which it has reached this target.
+    local: IpAddr,
     sender: Sender,
     login: Login,
     request: Header,
@@ -27,6 +30,7 @@ pub struct Applicant {
 pub async fn authenticate(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     cluster: &dyn Cluster,
+    local: IpAddr,
 ) -> Result<Option<Applicant>> {
     let mut request = pdu::read(stream, Digests::default(), LOGIN_SEGMENT).await?;
     ensure!(request.header.opcode() == LOGIN, "the first request is no login");
@@ -38,7 +42,7 @@ pub async fn authenticate(
         if let Some(volume) = login.target().filter(|_| step == 0).and_then(|target| directory.volumes.get(target))
             && let Ok(Some(portal)) = cluster.locate(volume).await
         {
-            redirect(&mut sender, &request.header, &portal);
+            redirect(&mut sender, &request.header, directory.nearest(&portal, local));
             break;
         }
         match progress {
@@ -50,7 +54,7 @@ pub async fn authenticate(
             }
             Ok(Progress { response, completed: Some(Purpose::Volume { target, access }) }) => {
                 let (isid, request) = (hex::encode(request.header.bytes::<6>(8)), request.header);
-                return Ok(Some(Applicant { target, access, isid, sender, login, request, response }));
+                return Ok(Some(Applicant { target, access, isid, local, sender, login, request, response }));
             }
             Err(status) => {
                 // Initiators do not try again after a refusal, so an outdated directory must not cause one.
@@ -79,8 +83,8 @@ impl Applicant {
         self.sender
     }
 
-    pub fn redirect(mut self, portal: &str) -> Sender {
-        redirect(&mut self.sender, &self.request, portal);
+    pub fn redirect(mut self, portal: &str, directory: &Directory) -> Sender {
+        redirect(&mut self.sender, &self.request, directory.nearest(portal, self.local));
         self.sender
     }
 }

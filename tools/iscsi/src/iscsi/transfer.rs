@@ -11,6 +11,9 @@ use anyhow::{Result, ensure};
 
 const READS: u8 = 0x40;
 const WRITES: u8 = 0x20;
+const ATTRIBUTE: u8 = 0x07;
+const ORDERED: u8 = 2;
+const HEAD_OF_QUEUE: u8 = 3;
 const OVERFLOW: u8 = 0x04;
 const UNDERFLOW: u8 = 0x02;
 const HAS_STATUS: u8 = 0x01;
@@ -23,6 +26,18 @@ pub struct Command(pub Header);
 impl Command {
     pub fn cdb(&self) -> Cdb {
         Cdb(self.0.bytes(32))
+    }
+
+    /// Whether later commands may have to wait for it, or it for earlier ones.
+    pub fn restricts_order(&self) -> bool {
+        self.0.flags() & ATTRIBUTE == ORDERED || self.cdb().is_long_read()
+    }
+
+    /// Whether it starts only when an earlier command of its session has ended. Long reads take turns to bound memory.
+    pub fn waits_for(&self, earlier: &Command) -> bool {
+        let (own, other) = (self.0.flags() & ATTRIBUTE, earlier.0.flags() & ATTRIBUTE);
+        let is_ordered = own == ORDERED || other == ORDERED && own != HEAD_OF_QUEUE;
+        is_ordered || self.cdb().is_long_read() && earlier.cdb().is_long_read()
     }
 
     fn expected(&self, direction: u8) -> u64 {

@@ -2,7 +2,7 @@
 
 use super::request::{Request, Response};
 use super::sense::{Failure, INVALID_FIELD, PARTIAL_BLOCK, Sense};
-use crate::limits::{MAX_COMPARE_BLOCKS, MAX_TRANSFER};
+use crate::limits::{MAX_COMPARE_BLOCKS, MAX_LONG_READ, MAX_TRANSFER};
 use crate::unit::{Lock, Needs};
 use levee_export::Command;
 use levee_export::limits::SECTOR;
@@ -10,10 +10,16 @@ use std::ops::Range;
 
 const MAX_BLOCKS: u64 = MAX_TRANSFER as u64 / SECTOR;
 
+/// iPXE ignores the block limits, and reads a boot file with one command.
 pub async fn read(request: &Request<'_>) -> Response {
-    let range = request.named_range(MAX_BLOCKS)?;
+    let range = request.named_range(MAX_LONG_READ as u64 / SECTOR)?;
     let _permit = request.admit(Needs::Read, Lock::Shared(range.clone())).await?;
-    read_range(request, range).await
+    let piece = |start: u64| read_range(request, start..range.end.min(start + MAX_TRANSFER as u64));
+    let mut data = piece(range.start).await?;
+    for start in range.clone().step_by(MAX_TRANSFER).skip(1) {
+        data.extend(piece(start).await?);
+    }
+    Ok(data)
 }
 
 async fn read_range(request: &Request<'_>, range: Range<u64>) -> Response {

@@ -1,6 +1,7 @@
 //! Command descriptor blocks: which commands there are, and their common fields.
 
 use super::sense::{Failure, INVALID_FIELD, INVALID_OPCODE, invalid_field_at};
+use crate::limits::MAX_TRANSFER;
 use bytes::BufMut;
 use levee_export::limits::SECTOR;
 
@@ -15,6 +16,7 @@ pub enum Operation {
     ReportLuns,
     ReportOpcodes,
     ModeSense,
+    ModeSelect,
     ReadCapacity,
     StartStop,
     PreventRemoval,
@@ -89,6 +91,8 @@ const SUPPORTED: &[Supported] = {
         plain(Inquiry, 0x12, &[1, X, X, X, 0]),
         plain(ModeSense, 0x1a, &[8, X, X, X, 0]),
         plain(ModeSense, 0x5a, &[8, X, X, 0, 0, 0, X, X, 0]),
+        plain(ModeSelect, 0x15, &[0x11, 0, 0, X, 0]),
+        plain(ModeSelect, 0x55, &[0x11, 0, 0, 0, 0, 0, X, X, 0]),
         plain(StartStop, 0x1b, &[0; 5]),
         plain(PreventRemoval, 0x1e, &[0; 5]),
         plain(Reserve, 0x16, &[0; 5]),
@@ -140,6 +144,11 @@ impl Cdb {
         }
     }
 
+    /// Whether it reads more than the block limits allow.
+    pub fn is_long_read(&self) -> bool {
+        self.blocks().1 * SECTOR > MAX_TRANSFER as u64 && self.operation() == Ok(Operation::Read)
+    }
+
     /// Bytes that the command takes from the initiator.
     pub fn data_out_len(&self) -> u64 {
         let all_blocks = || self.blocks().1 * SECTOR;
@@ -149,7 +158,8 @@ impl Cdb {
             Ok(Operation::WriteSame) if self.0[0] == 0x93 && self.0[1] & 1 != 0 => 0,
             Ok(Operation::WriteSame) => SECTOR,
             Ok(Operation::CompareAndWrite) => 2 * all_blocks(),
-            Ok(Operation::Unmap) => self.number(7, 2),
+            Ok(Operation::ModeSelect) if self.is_short() => self.number(4, 1),
+            Ok(Operation::Unmap | Operation::ModeSelect) => self.number(7, 2),
             Ok(Operation::ReserveOut) => self.number(5, 4),
             _ => 0,
         }

@@ -1,10 +1,12 @@
-//! What a disk says about itself. Every target says the same, because all of it derives from the target's name.
+//! What a disk says about itself. Every target says the same.
 
 use super::cdb::Cdb;
-use super::sense::{Failure, INVALID_FIELD, SAVING_UNSUPPORTED};
+use super::sense::{Failure, INVALID_FIELD};
 use crate::limits::{MAX_COMPARE_BLOCKS, MAX_TRANSFER, MAX_UNMAP_BLOCKS, MAX_UNMAP_RANGES, MAX_WRITE_SAME_BLOCKS};
+use crate::unit::Unit;
 use bytes::BufMut;
 use levee_export::limits::{BLOCK, SECTOR};
+use levee_proto::api::DiskIdentity;
 
 /// All portals are one port of the target, so a registration holds on all of them.
 pub const PORTAL_GROUP: u16 = 1;
@@ -13,11 +15,11 @@ const SECTORS_PER_BLOCK: u32 = BLOCK / SECTOR as u32;
 /// The first byte of the inquiry data of a LUN that does not exist.
 const NO_DEVICE: u8 = 0x7f;
 
-pub fn inquiry(cdb: &Cdb, target: &str, is_present: bool) -> Result<Vec<u8>, Failure> {
+pub fn inquiry(cdb: &Cdb, unit: &Unit, is_present: bool) -> Result<Vec<u8>, Failure> {
     let mut out = match (cdb.0[1] & 3, cdb.0[2]) {
         (0, 0) => standard_inquiry(),
         (1, page) => {
-            let body = vital_product_data(page, target).ok_or(INVALID_FIELD)?;
+            let body = vital_product_data(page, &unit.name, &unit.identity).ok_or(INVALID_FIELD)?;
             [&[0, page][..], &(body.len() as u16).to_be_bytes(), &body].concat()
         }
         _ => return Err(INVALID_FIELD),
@@ -37,12 +39,11 @@ fn standard_inquiry() -> Vec<u8> {
     out
 }
 
-fn vital_product_data(page: u8, target: &str) -> Option<Vec<u8>> {
-    let serial = target.rsplit(':').next()?;
+fn vital_product_data(page: u8, target: &str, identity: &DiskIdentity) -> Option<Vec<u8>> {
     Some(match page {
         0x00 => vec![0x00, 0x80, 0x83, 0xb0, 0xb1, 0xb2],
-        0x80 => serial.into(),
-        0x83 => identifiers(target, serial),
+        0x80 => identity.scsi_serial.as_ref().unwrap_or(&identity.serial).clone().into(),
+        0x83 => identifiers(target, identity),
         0xb0 => block_limits(),
         // It does not rotate.
         0xb1 => [&[0, 1][..], &[0; 58]].concat(),
@@ -52,18 +53,16 @@ fn vital_product_data(page: u8, target: &str) -> Option<Vec<u8>> {
     })
 }
 
-/// The serial number has 64 bits of the cluster's id, then the volume's.
-fn identifiers(target: &str, serial: &str) -> Vec<u8> {
-    let id = u128::from_str_radix(serial, 16).unwrap_or_default();
-    let locally_assigned_naa = 3 << 60 | ((id >> 68) as u64 ^ id as u64) & (u64::MAX >> 4);
+/// Linux tools rank an NAA and a T10 designator differently, so only volumes of earlier releases have both.
+fn identifiers(target: &str, identity: &DiskIdentity) -> Vec<u8> {
     let descriptors = [
-        ([0x01, 0x03], locally_assigned_naa.to_be_bytes().to_vec()),
-        ([0x02, 0x01], [VENDOR, serial.as_bytes()].concat()),
+        Some(([0x01, 0x03], hex::decode(&identity.wwid).unwrap_or_default())),
+        identity.scsi_serial.as_ref().map(|serial| ([0x02, 0x01], [VENDOR, serial.as_bytes()].concat())),
         // The relative port, and its name.
-        ([0x51, 0x94], vec![0, 0, 0, 1]),
-        ([0x53, 0x98], padded(&format!("{target},t,0x{PORTAL_GROUP:04x}"))),
+        Some(([0x51, 0x94], vec![0, 0, 0, 1])),
+        Some(([0x53, 0x98], padded(&format!("{target},t,0x{PORTAL_GROUP:04x}")))),
     ];
-    descriptors.iter().flat_map(|(kind, value)| [kind, &[0, value.len() as u8][..], value].concat()).collect()
+    descriptors.iter().flatten().flat_map(|(kind, value)| [kind, &[0, value.len() as u8][..], value].concat()).collect()
 }
 
 /// A string with a terminating zero, and more up to a multiple of four bytes.
@@ -112,41 +111,5 @@ pub fn report_luns(cdb: &Cdb) -> Result<Vec<u8>, Failure> {
     let mut out = vec![0; 8 + usize::from(len)];
     out[3] = len;
     out.truncate(cdb.number(6, 4) as usize);
-    Ok(out)
-}
-
-/// There is no write cache. Commands may be reordered, and those that another initiator aborts get a status.
-const MODE_PAGES: [&[u8]; 2] = [
-    &[0x08, 18, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0],
-    &[0x0a, 10, 0x02, 0x10, 0, 0x40, 0, 0, 0xff, 0xff, 0, 0],
-];
-
-pub fn mode_sense(cdb: &Cdb, size: u64) -> Result<Vec<u8>, Failure> {
-    const ALL_PAGES: u8 = 0x3f;
-    const CHANGEABLE: u8 = 1;
-    const SAVED: u8 = 3;
-    const ACCEPTS_FUA: u8 = 0x10;
-    let (values, code) = (cdb.0[2] >> 6, cdb.0[2] & ALL_PAGES);
-    let pages: Vec<_> = MODE_PAGES.into_iter().filter(|page| code == page[0] || code == ALL_PAGES).collect();
-    if values == SAVED {
-        return Err(SAVING_UNSUPPORTED);
-    } else if pages.is_empty() || ![0, 0xff].contains(&cdb.0[3]) {
-        return Err(INVALID_FIELD);
-    }
-    let mut body = Vec::new();
-    if cdb.0[1] & 8 == 0 {
-        [u32::try_from(size / SECTOR).unwrap_or(u32::MAX), SECTOR as u32].into_iter().for_each(|it| body.put_u32(it));
-    }
-    let descriptors = body.len() as u8;
-    for page in pages {
-        body.extend(page.iter().enumerate().map(|(at, byte)| if values == CHANGEABLE && at >= 2 { 0 } else { *byte }));
-    }
-    let len = body.len() as u8;
-    let (mut out, most) = match cdb.is_short() {
-        true => (vec![len + 3, 0, ACCEPTS_FUA, descriptors], cdb.number(4, 1)),
-        false => (vec![0, len + 6, 0, ACCEPTS_FUA, 0, 0, 0, descriptors], cdb.number(7, 2)),
-    };
-    out.extend(body);
-    out.truncate(most as usize);
     Ok(out)
 }

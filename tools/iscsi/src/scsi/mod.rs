@@ -3,6 +3,7 @@
 mod blocks;
 mod cdb;
 mod describe;
+mod modes;
 mod persistent;
 mod provisioning;
 mod request;
@@ -22,7 +23,7 @@ pub async fn execute(request: Request<'_>, lun: u64) -> Response {
     let simple = async |needs| request.admit(needs, Lock::NO_BLOCKS).await.map(|_| Vec::new());
     match cdb.operation() {
         // These three are answered whatever the state of the unit.
-        Ok(Operation::Inquiry) => describe::inquiry(cdb, &unit.name, lun == 0),
+        Ok(Operation::Inquiry) => describe::inquiry(cdb, unit, lun == 0),
         Ok(Operation::ReportLuns) => describe::report_luns(cdb),
         _ if lun != 0 => Err(NO_SUCH_UNIT),
         Ok(Operation::RequestSense) => request_sense(&request),
@@ -46,7 +47,8 @@ pub async fn execute(request: Request<'_>, lun: u64) -> Response {
         Ok(Operation::ReadCapacity) => {
             simple(Needs::Nothing).await.map(|_| describe::capacity(cdb, unit.medium.size()))
         }
-        Ok(Operation::ModeSense) => simple(Needs::Read).await.and(describe::mode_sense(cdb, unit.medium.size())),
+        Ok(Operation::ModeSense) => simple(Needs::Read).await.and(modes::mode_sense(cdb, unit.medium.size())),
+        Ok(Operation::ModeSelect) => simple(Needs::Write).await.and(modes::mode_select(cdb, &request.data)),
         Ok(Operation::ReportOpcodes) => simple(Needs::Nothing).await.and(cdb::report_opcodes(cdb)),
         Err(failure) => Err(failure),
     }

@@ -37,6 +37,10 @@ pub const READ_ERROR: Failure =
 const SPACE_ALLOCATION_FAILED: Failure =
     Failure::Check(Sense { key: DATA_PROTECT, code: 0x2707, information: None, field: None });
 
+/// QEMU repeats a command after a unit attention, but fails it after the status TASK ABORTED.
+const CLEARED_BY_ANOTHER_INITIATOR: Failure =
+    Failure::Check(Sense { key: UNIT_ATTENTION, code: 0x2f00, information: None, field: None });
+
 pub const DATA_LOST_IN_TRANSIT: Failure =
     Failure::Check(Sense { key: ABORTED_COMMAND, code: 0x4705, information: None, field: None });
 
@@ -80,7 +84,6 @@ pub enum Failure {
     Busy,
     Conflict,
     QueueFull,
-    Aborted,
     /// It gets no status: the connection is closed, and the initiator sends the command to the next target.
     Lost,
 }
@@ -92,7 +95,6 @@ impl Failure {
             Failure::Busy => Some(0x08),
             Failure::Conflict => Some(0x18),
             Failure::QueueFull => Some(0x28),
-            Failure::Aborted => Some(0x40),
             Failure::Lost => None,
         }
     }
@@ -101,7 +103,7 @@ impl Failure {
 impl From<Denial> for Failure {
     fn from(denial: Denial) -> Failure {
         match denial {
-            Denial::Aborted => Failure::Aborted,
+            Denial::Aborted => CLEARED_BY_ANOTHER_INITIATOR,
             Denial::Attention(attention) => Failure::Check(Sense::of(attention)),
             Denial::Refused(Refusal::Conflict) => Failure::Conflict,
             Denial::Refused(Refusal::WrongRelease) => illegal(0x2604),

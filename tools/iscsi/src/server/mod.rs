@@ -2,19 +2,23 @@
 //!
 //! Strangers are counted apart from sessions, so that they cannot take their places. They cause no log lines.
 
+mod slots;
 mod stall;
 mod units;
 
+pub use slots::Slots;
 pub use units::Units;
 
 use crate::cluster::Cluster;
 use crate::iscsi::{self, Applicant, Status};
-use crate::limits::{DEAD_PEER, LOGIN_TIME, OPEN_TIME};
+use crate::limits::{DEAD_PEER, LOGIN_TIME, MAX_SURPLUS_LOGINS, OPEN_TIME};
 use anyhow::{Context, Result};
 use levee_export::limits::ACCEPT_PAUSE;
 use levee_export::nbd::{make_room, tune};
 use socket2::SockRef;
+use std::net::SocketAddr;
 use std::rc::Rc;
+use std::task::Poll;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinSet, LocalSet};
@@ -23,16 +27,11 @@ use tracing::warn;
 use units::Found;
 
 /// Serves until `stop` completes, then releases all volumes.
-pub async fn serve(
-    listener: TcpListener,
-    cluster: Rc<dyn Cluster>,
-    max_sessions: usize,
-    stop: impl Future<Output = ()>,
-) {
-    let units = Rc::new(Units::new(cluster));
+pub async fn serve(listeners: &[TcpListener], cluster: Rc<dyn Cluster>, slots: Slots, stop: impl Future<Output = ()>) {
+    let units = Rc::new(Units::new(cluster, slots));
     let work = async {
         tokio::select! {
-            () = accept(listener, &units, max_sessions) => {}
+            () = accept(listeners, &units) => {}
             () = stop => {}
         }
         units.close().await;
@@ -40,7 +39,18 @@ pub async fn serve(
     LocalSet::new().run_until(work).await;
 }
 
-async fn accept(listener: TcpListener, units: &Rc<Units>, max_sessions: usize) {
+/// Begins with another listener each time, so that a flood on one network does not starve the other.
+async fn next_connection(listeners: &[TcpListener], turn: &mut usize) -> std::io::Result<(TcpStream, SocketAddr)> {
+    *turn = (*turn + 1) % listeners.len();
+    std::future::poll_fn(|context| {
+        let mut polls = listeners[*turn..].iter().chain(&listeners[..*turn]).map(|it| it.poll_accept(context));
+        polls.find(Poll::is_ready).unwrap_or(Poll::Pending)
+    })
+    .await
+}
+
+async fn accept(listeners: &[TcpListener], units: &Rc<Units>) {
+    let mut turn = 0;
     let (mut logins, mut sessions, mut strangers) = (JoinSet::new(), JoinSet::<Result<()>>::new(), Vec::new());
     loop {
         tokio::select! {
@@ -53,15 +63,14 @@ async fn accept(listener: TcpListener, units: &Rc<Units>, max_sessions: usize) {
             }
             Some(login) = logins.join_next() => {
                 let Ok(Ok(Ok(Some((mut stream, applicant))))) = login else { continue };
-                if sessions.len() < max_sessions {
+                if sessions.len() < units.slots.max + MAX_SURPLUS_LOGINS {
                     sessions.spawn_local(attend(stream, applicant, units.clone()));
                 } else {
-                    warn!("a login was refused: there are {max_sessions} sessions; see --max-connections");
                     let mut sender = Applicant::refuse(applicant, Status::OutOfResources);
                     drop(timeout(ACCEPT_PAUSE, sender.flush(&mut stream)).await);
                 }
             }
-            accepted = listener.accept() => match accepted {
+            accepted = next_connection(listeners, &mut turn) => match accepted {
                 Ok((stream, peer)) => {
                     make_room(&mut strangers);
                     let login = timeout(LOGIN_TIME, log_in(stream, units.cluster.clone()));
@@ -78,7 +87,8 @@ async fn accept(listener: TcpListener, units: &Rc<Units>, max_sessions: usize) {
 async fn log_in(mut stream: TcpStream, cluster: Rc<dyn Cluster>) -> Result<Option<(TcpStream, Applicant)>> {
     tune(&stream)?;
     SockRef::from(&stream).set_tcp_user_timeout(Some(DEAD_PEER))?;
-    Ok(iscsi::authenticate(&mut stream, &*cluster).await?.map(|applicant| (stream, applicant)))
+    let local = stream.local_addr()?.ip();
+    Ok(iscsi::authenticate(&mut stream, &*cluster, local).await?.map(|applicant| (stream, applicant)))
 }
 
 /// Ends the login, and serves its session.
@@ -87,6 +97,10 @@ pub async fn attend(
     applicant: Applicant,
     units: Rc<Units>,
 ) -> Result<()> {
+    let isid = (!applicant.access.by_name).then(|| applicant.isid.clone());
+    let Some(_slot) = units.slots.take((applicant.target.clone(), applicant.access.name.clone(), isid)) else {
+        return turn_away(stream, applicant, &units).await;
+    };
     // Access may have ended since the login began.
     let is_allowed =
         || units.cluster.directory().access(&applicant.target, &applicant.access.name) == Some(&applicant.access);
@@ -106,8 +120,26 @@ pub async fn attend(
             let served = iscsi::serve(stream, applicant.accept(), units.cluster.clone(), unit, session).await;
             return served.with_context(|| format!("a session of {initiator} was closed"));
         }
-        Some(Err(portal)) => applicant.redirect(&portal),
+        Some(Err(portal)) => applicant.redirect(&portal, &units.cluster.directory()),
         None => applicant.refuse(Status::Unavailable),
+    };
+    Ok(timeout(LOGIN_TIME, sender.flush(&mut stream)).await??)
+}
+
+/// For a target that has become full during the login, or that has the volume already.
+async fn turn_away(mut stream: impl AsyncWrite + Unpin, applicant: Applicant, units: &Units) -> Result<()> {
+    let directory = units.cluster.refresh().await.ok().map(|()| units.cluster.directory());
+    let volume = directory.as_ref().and_then(|directory| directory.volumes.get(&applicant.target));
+    let other = match volume {
+        Some(volume) => units.cluster.locate(volume).await.unwrap_or_default(),
+        None => None,
+    };
+    let mut sender = match other {
+        Some(portal) => applicant.redirect(&portal, &units.cluster.directory()),
+        None => {
+            warn!("a login was refused: there are {} sessions; see --max-connections", units.slots.max);
+            applicant.refuse(Status::OutOfResources)
+        }
     };
     Ok(timeout(LOGIN_TIME, sender.flush(&mut stream)).await??)
 }

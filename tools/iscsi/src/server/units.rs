@@ -2,6 +2,7 @@
 //!
 //! One task for each volume does both in turn. So they never overlap, and a login that gives up interrupts neither.
 
+use super::slots::Slots;
 use super::stall::Stall;
 use crate::clock::{self, sleep};
 use crate::cluster::{Cluster, Placement};
@@ -32,6 +33,7 @@ struct Keeper {
 
 pub struct Units {
     pub cluster: Rc<dyn Cluster>,
+    pub slots: Slots,
     /// By the names of their targets.
     keepers: RefCell<HashMap<String, Keeper>>,
     /// Initiators repeat a failed login at once.
@@ -39,8 +41,8 @@ pub struct Units {
 }
 
 impl Units {
-    pub fn new(cluster: Rc<dyn Cluster>) -> Units {
-        Units { cluster, keepers: RefCell::default(), problems: Rc::default() }
+    pub fn new(cluster: Rc<dyn Cluster>, slots: Slots) -> Units {
+        Units { cluster, slots, keepers: RefCell::default(), problems: Rc::default() }
     }
 
     /// `None`: the volume cannot be served now. The reason has been logged.
@@ -85,7 +87,7 @@ async fn keep(
             Ok(Placement::Elsewhere(portal)) => drop(login.send(Found::Elsewhere(portal))),
             Ok(Placement::Here(claim)) => {
                 problems.borrow_mut().remove(&target);
-                let unit = Rc::new(Unit::new(target.clone(), claim));
+                let unit = Rc::new(Unit::new(volume, claim));
                 drop(login.send(Found::Here(unit.clone())));
                 next = attend(&*cluster, &unit, volume, &mut logins).await;
                 close(&unit).await;

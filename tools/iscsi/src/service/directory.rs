@@ -2,11 +2,12 @@
 
 use crate::cluster::Directory;
 use crate::limits::{DIRECTORY_PAUSE, DIRECTORY_PERIOD, LEFTOVER_TIME};
+use crate::server::Slots;
 use anyhow::{Result, ensure};
 use levee_api_client::MetaClient;
 use levee_host::limits::FOLLOW_PATIENCE;
 use levee_proto::VolumeId;
-use levee_proto::api::{Portal, ServedVolume};
+use levee_proto::api::{Portal, ProblemKind, ServedVolume, TargetLoad};
 use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;
@@ -36,7 +37,9 @@ impl Snapshot {
 pub struct Watcher {
     pub meta: MetaClient,
     pub node: String,
-    pub portal: String,
+    /// Never empty.
+    pub addresses: Vec<String>,
+    slots: Slots,
     /// The tenures that this process uses.
     pub in_use: RefCell<HashSet<u64>>,
     /// The last attempt to fetch the directory has failed.
@@ -48,18 +51,22 @@ pub struct Watcher {
 }
 
 impl Watcher {
-    pub async fn start(meta: MetaClient, node: String, portal: String) -> Result<Watcher> {
+    pub async fn start(meta: MetaClient, node: String, addresses: Vec<String>, slots: Slots) -> Result<Watcher> {
         let (directory, portals, served) = Default::default();
         let empty = Snapshot { asked: Instant::now(), tag: String::new(), directory, portals, served };
         let latest = watch::Sender::new(Rc::new(empty));
         let (in_use, is_cut_off, is_listed, wanted) = Default::default();
-        let watcher = Watcher { meta, node, portal, in_use, is_cut_off, is_listed, latest, wanted };
+        let watcher = Watcher { meta, node, addresses, slots, in_use, is_cut_off, is_listed, latest, wanted };
         watcher.fetch().await?;
         Ok(watcher)
     }
 
     pub fn latest(&self) -> Rc<Snapshot> {
         self.latest.borrow().clone()
+    }
+
+    pub fn load(&self) -> TargetLoad {
+        self.slots.load(self.in_use.borrow().len(), self.latest().directory.portals.iter().flatten().count())
     }
 
     pub fn is_node_down(&self) -> bool {
@@ -70,8 +77,8 @@ impl Watcher {
     pub fn may_redirect_to(&self, other: &Portal) -> bool {
         let is_loopback = |address: &str| address.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_loopback());
         other.node != self.node
-            && other.address != self.portal
-            && (is_loopback(&self.portal) || !is_loopback(&other.address))
+            && other.addresses().all(|address| !self.addresses.contains(address))
+            && (is_loopback(&self.addresses[0]) || !is_loopback(&other.address))
     }
 
     /// Waits a moment for a snapshot that is newer than the call.
@@ -104,20 +111,28 @@ impl Watcher {
                 self.meta.forget_server();
             } else if self.is_listed.get() && self.latest().portal_of(&self.node).is_none() {
                 // A recovery of the meta servers may have lost it.
-                drop(timeout(FOLLOW_PATIENCE, self.meta.set_portal(&self.node, Some(self.portal.clone()))).await);
+                drop(timeout(FOLLOW_PATIENCE, self.meta.set_portal(&self.node, &self.addresses)).await);
             }
         }
     }
 
     async fn fetch(&self) -> Result<()> {
         let (asked, last) = (Instant::now(), self.latest());
-        let found = self.meta.target_directory(&self.node, &last.tag).await?;
+        let load = self.load();
+        let found = match self.meta.target_directory(&self.node, &last.tag, load).await {
+            // Meta servers of release 0.3.0 know no load.
+            Err(error) if load != TargetLoad::Low && error.is(ProblemKind::Invalid) => {
+                self.meta.target_directory(&self.node, &last.tag, TargetLoad::Low).await?
+            }
+            found => found?,
+        };
         let volumes = match found.volumes {
             Some(all) => Rc::new(all.into_iter().map(|volume| (volume.target.clone(), volume)).collect()),
             None => last.directory.volumes.clone(),
         };
         let others = found.portals.iter().filter(|other| self.may_redirect_to(other));
-        let portals = [&self.portal].into_iter().chain(others.map(|other| &other.address)).cloned().collect();
+        let portals =
+            [self.addresses.clone()].into_iter().chain(others.map(|it| it.addresses().cloned().collect())).collect();
         let served = found.served.into_iter().map(|ServedVolume { id, tenure }| (id, tenure)).collect();
         let directory = Rc::new(Directory { volumes, portals });
         self.latest.send_replace(Rc::new(Snapshot {

@@ -4,6 +4,7 @@ mod directory;
 mod placement;
 mod tenure;
 
+use crate::server::Slots;
 use anyhow::{Context, Result, ensure};
 use directory::Watcher;
 use levee_api_client::MetaClient;
@@ -12,7 +13,7 @@ use levee_host::limits::FOLLOW_PATIENCE;
 use levee_host::nodes::{host_of, local_node};
 use levee_host::service::notify_ready;
 use levee_host::signals::Signals;
-use levee_proto::api::NodeInfo;
+use levee_proto::api::{MAX_TARGET_ADDRESSES, NodeInfo, Portal};
 use placement::{Placer, responds};
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
@@ -20,14 +21,15 @@ use tokio::net::TcpListener;
 use tokio::time::timeout;
 
 pub struct Options {
-    pub listen: SocketAddr,
-    pub advertise: Option<SocketAddr>,
+    /// Not empty.
+    pub listen: Vec<SocketAddr>,
+    pub advertise: Vec<SocketAddr>,
     pub node: Option<String>,
     pub max_sessions: usize,
 }
 
-/// `ready` gets the portal and the node's name.
-pub async fn serve(meta: MetaClient, args: &Options, ready: impl FnOnce(&str, &str) -> Result<()>) -> Result<()> {
+/// `ready` gets the portals and the node's name.
+pub async fn serve(meta: MetaClient, args: &Options, ready: impl FnOnce(&[String], &str) -> Result<()>) -> Result<()> {
     let mut signals = Signals::install()?;
     if meta.project().is_some() {
         return Err(Usage("a target serves all projects: leave out --project".into()).into());
@@ -36,33 +38,46 @@ pub async fn serve(meta: MetaClient, args: &Options, ready: impl FnOnce(&str, &s
     let node = nodes.iter().find(|node| node.name == name);
     let node = node.with_context(|| format!("there is no node '{name}': `levee node list` shows their names"))?;
     meta.pin_project().await?;
-    let listener = TcpListener::bind(args.listen).await.with_context(|| format!("cannot listen on {}", args.listen))?;
-    let portal = portal_of(args, listener.local_addr()?, node)?.to_string();
-    let watcher = Rc::new(Watcher::start(meta, name, portal).await?);
-    let Watcher { meta, node, portal, .. } = &*watcher;
-    if let Some(other) = watcher.latest().portal_of(node).filter(|other| other.address != *portal) {
-        ensure!(!responds(&other.address).await, "node '{node}' has a target at {} already", other.address);
+    let mut listeners = Vec::new();
+    for address in &args.listen {
+        listeners.push(TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address}"))?);
     }
-    meta.set_portal(node, Some(portal.clone())).await?;
+    let (addresses, slots) = (addresses_of(args, &listeners, node)?, Slots::new(args.max_sessions));
+    let watcher = Rc::new(Watcher::start(meta, name, addresses, slots.clone()).await?);
+    let Watcher { meta, node, addresses, .. } = &*watcher;
+    let is_other = |other: &&Portal| other.addresses().all(|address| !addresses.contains(address));
+    if let Some(other) = watcher.latest().portal_of(node).filter(is_other) {
+        ensure!(!responds(other).await, "node '{node}' has a target at {} already", other.address);
+    }
+    meta.set_portal(node, addresses).await?;
     watcher.is_listed.set(true);
-    ready(portal, node)?;
+    ready(addresses, node)?;
     notify_ready()?;
     // Other targets must not send logins here any more when the sessions end.
     let stop = async {
         signals.next().await;
         watcher.is_listed.set(false);
-        drop(timeout(FOLLOW_PATIENCE, meta.set_portal(node, None)).await);
+        drop(timeout(FOLLOW_PATIENCE, meta.set_portal(node, &[])).await);
     };
     let placer = Rc::new(Placer::new(watcher.clone()));
     tokio::select! {
-        () = crate::server::serve(listener, placer, args.max_sessions, stop) => Ok(()),
+        () = crate::server::serve(&listeners, placer, slots, stop) => Ok(()),
         never = watcher.run() => match never {},
     }
 }
 
-fn portal_of(args: &Options, bound: SocketAddr, node: &NodeInfo) -> Result<SocketAddr> {
-    let of_node = || Some(SocketAddr::new(host_of(node)?.parse::<IpAddr>().ok()?, bound.port()));
-    let portal = args.advertise.or(Some(bound).filter(|it| !it.ip().is_unspecified())).or_else(of_node);
-    let portal = portal.filter(|it| !it.ip().is_unspecified() && it.port() != 0);
-    Ok(portal.ok_or_else(|| Usage("give --advertise with an address at which initiators reach this host".into()))?)
+fn addresses_of(args: &Options, listeners: &[TcpListener], node: &NodeInfo) -> Result<Vec<String>> {
+    let mut all = args.advertise.clone();
+    for listener in listeners.iter().filter(|_| args.advertise.is_empty()) {
+        let bound = listener.local_addr()?;
+        let of_node =
+            host_of(node).and_then(|host| host.parse::<IpAddr>().ok()).filter(|_| bound.ip().is_unspecified());
+        all.push(SocketAddr::new(of_node.unwrap_or(bound.ip()), bound.port()));
+    }
+    let is_usable = all.iter().all(|it| !it.ip().is_unspecified() && it.port() != 0);
+    ensure!(is_usable, Usage("give --advertise with an address at which initiators reach this host".into()));
+    let is_distinct = all.iter().enumerate().all(|(at, address)| !all[..at].contains(address));
+    let too_many = Usage(format!("a target has at most {MAX_TARGET_ADDRESSES} portals, which must differ"));
+    ensure!(is_distinct && all.len() <= MAX_TARGET_ADDRESSES, too_many);
+    Ok(all.iter().map(SocketAddr::to_string).collect())
 }

@@ -12,7 +12,7 @@ use levee_export::nbd::Answer;
 use levee_host::attachment;
 use levee_host::limits::FOLLOW_PATIENCE;
 use levee_proto::VolumeId;
-use levee_proto::api::{Attachment, ClaimForTarget, ExportedVolume, ProblemKind, VolumeInfo};
+use levee_proto::api::{Attachment, ClaimForTarget, ExportedVolume, Portal, ProblemKind, TargetLoad, VolumeInfo};
 use std::rc::Rc;
 use std::time::Instant;
 use tokio::net::TcpStream;
@@ -29,8 +29,14 @@ fn holder(volume: &VolumeInfo) -> Option<&Attachment> {
     attachment::user(volume).filter(|_| volume.is_served_by_target())
 }
 
-pub async fn responds(portal: &str) -> bool {
-    matches!(timeout(PORTAL_PROBE, TcpStream::connect(portal)).await, Ok(Ok(_)))
+/// Whether the target accepts connections on any of its networks.
+pub async fn responds(portal: &Portal) -> bool {
+    for address in portal.addresses() {
+        if matches!(timeout(PORTAL_PROBE, TcpStream::connect(address)).await, Ok(Ok(_))) {
+            return true;
+        }
+    }
+    false
 }
 
 impl Cluster for Placer {
@@ -58,27 +64,15 @@ impl Cluster for Placer {
             let found = self.look_up(&volume.name).await;
             drop(turn);
             Ok(match found {
+                Ok(found) if holder(&found).is_none() => self.first_target(volume).await,
                 Ok(found) => self.elsewhere(&found).await,
                 Err(_) => self.last_known(volume).await,
             })
         })
     }
 
-    /// Volumes begin at different targets, which spreads them.
     fn substitute(&self, volume: VolumeId) -> Answer<'_, Option<String>> {
-        Box::pin(async move {
-            let snapshot = self.watcher.latest();
-            let mut others: Vec<_> =
-                snapshot.portals.iter().filter(|it| it.takes_volumes && self.watcher.may_redirect_to(it)).collect();
-            let first = volume.0.checked_rem(others.len() as u64).unwrap_or(0);
-            others.rotate_left(first as usize);
-            for other in others {
-                if responds(&other.address).await {
-                    return Ok(Some(other.address.clone()));
-                }
-            }
-            Ok(None)
-        })
+        Box::pin(async move { Ok(self.other_target(volume, None).await.map(|other| other.address)) })
     }
 
     fn open<'a>(&'a self, volume: &'a ExportedVolume) -> Answer<'a, Placement> {
@@ -105,12 +99,45 @@ impl Placer {
         Ok(answer.inspect_err(|_| self.watcher.meta.forget_server()).context("the meta servers do not respond")??)
     }
 
+    /// The least loaded other target that responds, if its load is below `limit`. Volumes begin at different targets,
+    /// which spreads them.
+    async fn other_target(&self, volume: VolumeId, limit: Option<TargetLoad>) -> Option<Portal> {
+        let snapshot = self.watcher.latest();
+        let is_less_loaded = |other: &Portal| limit.is_none_or(|limit| other.load.is_some_and(|load| load < limit));
+        let is_fit =
+            |other: &&Portal| other.takes_volumes && is_less_loaded(other) && self.watcher.may_redirect_to(other);
+        let mut others: Vec<_> = snapshot.portals.iter().filter(is_fit).collect();
+        let first = volume.0.checked_rem(others.len() as u64).unwrap_or(0);
+        others.rotate_left(first as usize);
+        others.sort_by_key(|other| other.load);
+        for other in others {
+            if responds(other).await {
+                return Some(other.clone());
+            }
+        }
+        None
+    }
+
+    /// The other target that is to claim a volume that none has. All targets that get a login for it now agree on one.
+    async fn first_target(&self, volume: &ExportedVolume) -> Option<String> {
+        let (snapshot, Watcher { meta, node, .. }) = (self.watcher.latest(), &*self.watcher);
+        let takes_volumes = snapshot.portal_of(node).is_none_or(|own| own.takes_volumes);
+        let other = self.other_target(volume.id, takes_volumes.then(|| self.watcher.load())).await;
+        let proposed = other.as_ref().map_or(node, |other| &other.node);
+        let chosen = timeout(FOLLOW_PATIENCE, meta.choose_target(&volume.name, proposed)).await;
+        let Some(chosen) = chosen.ok().and_then(Result::ok).filter(|chosen| chosen != proposed) else {
+            return other.map(|other| other.address);
+        };
+        let portal = snapshot.portal_of(&chosen).filter(|portal| self.watcher.may_redirect_to(portal))?;
+        responds(portal).await.then(|| portal.address.clone())
+    }
+
     /// Without the meta servers, this target can claim nothing. So it names the one that had the volume.
     async fn last_known(&self, volume: &ExportedVolume) -> Option<String> {
         let snapshot = self.watcher.latest();
         let holder = volume.node.as_ref().and_then(|node| snapshot.portal_of(node));
         match holder.filter(|portal| !portal.silent && self.watcher.may_redirect_to(portal)) {
-            Some(portal) if responds(&portal.address).await => Some(portal.address.clone()),
+            Some(portal) if responds(portal).await => Some(portal.address.clone()),
             _ => None,
         }
     }
@@ -123,7 +150,7 @@ impl Placer {
         // The kernel of a frozen target still accepts connections.
         let portal = portal.filter(|portal| !portal.down && !portal.silent);
         if let Some(portal) = portal.filter(|portal| self.watcher.may_redirect_to(portal))
-            && responds(&portal.address).await
+            && responds(portal).await
         {
             return Some(portal.address.clone());
         }

@@ -2,7 +2,7 @@
 
 use super::settle;
 use crate::cluster::{Claim, Cluster, Directory, Medium, Placement, Tenure};
-use crate::server::Units;
+use crate::server::{Slots, Units};
 use levee_export::nbd::{Answer, Marks};
 use levee_export::{Command, Kind, Outcome};
 use levee_proto::VolumeId;
@@ -149,10 +149,16 @@ pub fn target() -> (Rc<Units>, Rc<Volume>) {
         by_name: name == INITIATORS[2],
     };
     let initiators = INITIATORS.map(access).into();
-    let exported =
-        ExportedVolume { id: VolumeId(1), name: "disk".into(), target: TARGET.into(), initiators, node: None };
-    let portals = (1..=16).map(|host| format!("192.0.2.{host}:3260")).collect();
+    let exported = ExportedVolume {
+        id: VolumeId(1),
+        name: "disk".into(),
+        target: TARGET.into(),
+        initiators,
+        node: None,
+        identity: None,
+    };
+    let portals = (1..=16).map(|host| vec![format!("192.0.2.{host}:3260")]).collect();
     let directory = Rc::new(Directory { volumes: Rc::new([(TARGET.into(), exported)].into()), portals });
     let volume = Rc::new(Volume { bytes: vec![0; 1 << 20].into(), directory: directory.into(), ..Volume::default() });
-    (Rc::new(Units::new(Rc::new(OneVolume(volume.clone())))), volume)
+    (Rc::new(Units::new(Rc::new(OneVolume(volume.clone())), Slots::new(256))), volume)
 }

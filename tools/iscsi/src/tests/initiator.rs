@@ -38,7 +38,7 @@ impl Initiator {
     pub fn connect(units: &Rc<Units>) -> Initiator {
         let ((ours, mut theirs), units) = (tokio::io::duplex(4 << 20), units.clone());
         let server = spawn_local(async move {
-            if let Ok(Some(applicant)) = authenticate(&mut theirs, &*units.cluster).await {
+            if let Ok(Some(applicant)) = authenticate(&mut theirs, &*units.cluster, [192, 0, 2, 1].into()).await {
                 drop(attend(theirs, applicant, units).await);
             }
         });

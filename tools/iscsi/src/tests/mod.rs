@@ -3,6 +3,7 @@
 
 pub mod clock;
 mod cluster;
+mod commands;
 mod fuzz;
 mod initiator;
 mod protocol;

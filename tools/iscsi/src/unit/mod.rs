@@ -23,7 +23,7 @@ use crate::cluster::{Claim, Medium, Tenure};
 use crate::limits::{CHANGE_TIME, MAX_PATHS};
 use levee_export::limits::SECTOR;
 use levee_export::{Command, Kind, Outcome};
-use levee_proto::api::{InitiatorAccess, Reservations};
+use levee_proto::api::{DiskIdentity, ExportedVolume, InitiatorAccess, Reservations};
 use medium::{Executor, Progress, result_of};
 use reservations::{Action, Attention, Nexus, Refusal, admits_registrants, allows};
 use std::cell::{Cell, Ref, RefCell};
@@ -48,6 +48,7 @@ pub enum Needs {
 pub struct Unit {
     /// The name of its target.
     pub name: String,
+    pub identity: DiskIdentity,
     pub medium: Rc<dyn Medium>,
     pub tenure: Rc<dyn Tenure>,
     executor: Executor,
@@ -66,12 +67,15 @@ pub struct Unit {
 
 /// Sessions.
 impl Unit {
-    pub fn new(name: String, Claim { medium, tenure, reservations }: Claim) -> Unit {
+    pub fn new(volume: &ExportedVolume, Claim { medium, tenure, reservations }: Claim) -> Unit {
+        let name = volume.target.clone();
+        let number = name.rsplit(':').next().and_then(|hex| u128::from_str_radix(hex, 16).ok()).unwrap_or_default();
+        let identity = volume.identity.clone().unwrap_or_else(|| DiskIdentity::of_unit(number));
         let (reserved_by, sessions, is_closed) = Default::default();
         let (table, size) = (RefCell::new(reservations), Cell::new(medium.size()));
         let settling = Mutex::new(Some(medium.submit(Command::new(Kind::Flush, 0, 0))));
         let executor = Executor::new(medium.clone());
-        Unit { name, medium, tenure, executor, table, reserved_by, sessions, size, settling, is_closed }
+        Unit { name, identity, medium, tenure, executor, table, reserved_by, sessions, size, settling, is_closed }
     }
 
     pub fn progress(&self) -> &Progress {

@@ -174,11 +174,16 @@ impl Change {
         } else if takes_over && kind.is_none() {
             return Err(Refusal::InvalidType);
         }
-        for removed in self.table.registrations.extract_if(.., |one| is_victim(one) && !nexus.owns(one)) {
-            self.attentions.push((Nexus::of(&removed), Attention::RegistrationsPreempted));
+        // SPC-4 spares the sender's own registration only if it takes the reservation over.
+        for removed in self.table.registrations.extract_if(.., |one| is_victim(one) && !(takes_over && nexus.owns(one)))
+        {
+            self.attentions
+                .extend((!nexus.owns(&removed)).then(|| (Nexus::of(&removed), Attention::RegistrationsPreempted)));
             self.aborted.extend(aborts.then(|| Nexus::of(&removed)));
         }
-        if takes_over {
+        if self.table.registrations.is_empty() {
+            self.table.reservation = None;
+        } else if takes_over {
             self.reserve(nexus, kind);
             if kind != before {
                 self.tell_others(nexus, Attention::ReservationsReleased);

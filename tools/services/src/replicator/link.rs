@@ -1,11 +1,11 @@
 //! Messages over a TLS connection.
 //!
-//! Each side begins with [`MAGIC`] and the version of its messages. A frame is three little-endian `u32`: the lengths
-//! of the JSON, of JSON and data together, and of the zstd frame that follows. A frame of zeros is a ping.
+//! Each side begins with [`MAGIC`] and the oldest version of its messages. A frame is three little-endian `u32`:
+//! the lengths of the JSON, of JSON and data together, and of the zstd frame that follows. A frame of zeros is a ping.
 
 use crate::limits::{MAX_REPLICATION_MESSAGE, REPLICATION_LINGER, REPLICATION_PING, REPLICATION_SILENCE};
 use anyhow::{Context, ensure};
-use levee_replication::{Error, FORMAT, Link, Message, Result};
+use levee_replication::{Error, FORMAT, Link, Message, OLDEST_FORMAT, Result};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinSet;
@@ -75,23 +75,23 @@ impl Link for TlsLink {
 }
 
 async fn write_all(mut writer: impl AsyncWrite + Unpin, mut messages: mpsc::Receiver<Message>) -> anyhow::Result<()> {
-    let mut frame = [&MAGIC[..], &FORMAT.to_le_bytes()].concat();
+    let mut frame = [&MAGIC[..], &OLDEST_FORMAT.to_le_bytes()].concat();
     loop {
         writer.write_all(&frame).await?;
         writer.flush().await?;
         frame = match timeout(REPLICATION_PING, messages.recv()).await {
-            Ok(Some(message)) => encode(&message)?,
+            Ok(Some(message)) => encode(message)?,
             Ok(None) => return Ok(writer.shutdown().await?),
             Err(_) => vec![0; HEADER],
         };
     }
 }
 
-fn encode(message: &Message) -> anyhow::Result<Vec<u8>> {
-    let mut plain = serde_json::to_vec(message)?;
+fn encode(mut message: Message) -> anyhow::Result<Vec<u8>> {
+    let mut plain = serde_json::to_vec(&message)?;
     let json = plain.len();
-    if let Message::Data(batch) = message {
-        plain.extend_from_slice(&batch.data);
+    if let Some(data) = message.data() {
+        plain.append(data);
     }
     ensure!(plain.len() <= MAX_REPLICATION_MESSAGE, "a message is too long");
     let packed = zstd::bulk::compress(&plain, ZSTD_LEVEL)?;
@@ -103,7 +103,10 @@ async fn read_all(mut reader: impl AsyncRead + Unpin, messages: mpsc::Sender<Mes
     let begin = read_exactly(&mut reader, HEADER).await?;
     ensure!(begin[..MAGIC.len()] == MAGIC, "the peer is not a Levee replicator");
     let format = number(&begin, 2);
-    ensure!(format == FORMAT as usize, "the peer speaks version {format}, and this replicator version {FORMAT}");
+    ensure!(
+        (OLDEST_FORMAT..=FORMAT).contains(&(format as u32)),
+        "the peer speaks version {format}, and this replicator version {FORMAT}"
+    );
     loop {
         let header = read_exactly(&mut reader, HEADER).await?;
         let [json, plain, packed] = [0, 1, 2].map(|at| number(&header, at));
@@ -123,9 +126,9 @@ fn number(header: &[u8], at: usize) -> usize {
 fn decode(packed: &[u8], json: usize, length: usize) -> anyhow::Result<Message> {
     let mut plain = zstd::bulk::decompress(packed, length).context("a message cannot be decompressed")?;
     ensure!(plain.len() == length, "a message has the wrong length");
-    let mut message = serde_json::from_slice(&plain[..json]).context("a message is malformed")?;
-    if let Message::Data(batch) = &mut message {
-        batch.data = plain.split_off(json);
+    let mut message: Message = serde_json::from_slice(&plain[..json]).context("a message is malformed")?;
+    if let Some(data) = message.data() {
+        *data = plain.split_off(json);
     }
     Ok(message)
 }
@@ -159,7 +162,7 @@ mod tests {
     async fn data_arrives_and_malformed_frames_end_the_connection() {
         let begin = [&MAGIC[..], &FORMAT.to_le_bytes()].concat();
         let batch = Batch { runs: vec![Run::Data(0, 4096)], data: vec![7; 4096], ..Batch::default() };
-        let frame = encode(&Message::Data(batch)).unwrap();
+        let frame = encode(Message::Data(batch)).unwrap();
         let (messages, _) = read(&[&begin, &[0; HEADER], &frame]).await;
         assert!(matches!(&messages[..], [Message::Data(batch)] if batch.data == [7; 4096]));
 

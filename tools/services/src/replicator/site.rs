@@ -7,8 +7,10 @@ use levee_host::progress::Progress;
 use levee_host::served::{Served, Unserved, wait_served};
 use levee_host::{data_map, diff, gateway};
 use levee_proto::Version;
-use levee_proto::api::{ByteRange, DiffEvent, DiffVolume, GroupProgress, NodeState, ReplicatorRequest};
-use levee_replication::{Error, Result, Site};
+use levee_proto::api::{
+    ByteRange, DataMap, DiffEvent, DiffVolume, GroupProgress, NodeState, ProblemKind, ReplicatorRequest,
+};
+use levee_replication::{Error, ErrorKind, Result, Site};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
@@ -66,7 +68,12 @@ impl Site for ClusterSite {
     }
 
     async fn step(&self, request: &ReplicatorRequest) -> Result<GroupProgress> {
-        self.meta.replicator_step(request).await.map_err(failed)
+        use ProblemKind::*;
+        self.meta.replicator_step(request).await.map_err(|error| {
+            let is_refusal =
+                [Exists, Conflict, NotFound, NoSpace, OverQuota, Invalid].into_iter().any(|it| error.is(it));
+            Error { kind: if is_refusal { ErrorKind::Refused } else { ErrorKind::Failed }, ..failed(error) }
+        })
     }
 
     async fn served(&self, volume: &str) -> Result<()> {
@@ -93,6 +100,10 @@ impl Site for ClusterSite {
         let gateway = gateway::find(&self.meta, snapshot).await.map_err(failed)?;
         let mapped = data_map::mapped(&gateway, snapshot, &volume, &Progress::default()).await;
         Ok(mapped.unwrap_or_else(|| vec![(0..size).into()]))
+    }
+
+    async fn map_page(&self, name: &str, offset: u64) -> Result<DataMap> {
+        gateway::find(&self.meta, name).await.map_err(failed)?.client.data_map(name, offset).await.map_err(failed)
     }
 
     async fn open(&self, name: &str) -> Result<SocketDisk> {

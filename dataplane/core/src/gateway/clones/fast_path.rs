@@ -35,7 +35,7 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         };
         let route =
             |shared: &SharedBlocks| shared.route(layer.source(index), std::slice::from_ref(&blocks), self.volume.id());
-        match self.peers.cluster.shared().map_or(Route::Bypass, route) {
+        match self.cache().map_or(Route::Bypass, route) {
             Route::Cached(contents) => {
                 crate::reached!("fast path: inherited blocks were cached");
                 let data = data_of(blocks.start, contents, self.volume.ciphers.of(layer.volume, index));

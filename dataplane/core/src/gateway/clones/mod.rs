@@ -30,8 +30,9 @@ use super::packs::Packs;
 use super::peers::Peers;
 use super::volume::Volume;
 use crate::ports::Runtime;
+use crate::shared::SharedBlocks;
 use layers::{Layer, check_complete, layers};
-use levee_proto::api::{ParentInfo, Relocated};
+use levee_proto::api::{ParentInfo, Relocated, is_point_reader};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -51,6 +52,8 @@ pub struct Ancestors<R: Runtime, C: Cluster> {
     layers: RefCell<Rc<Vec<Layer>>>,
     /// What the volume is restored from; it has no other ancestors then.
     backup: RefCell<Option<Rc<Backup>>>,
+    /// False for a replicator, which reads each block once, and would displace what clones read again.
+    uses_cache: bool,
     /// Asking the meta server where they are.
     asking: Exclusive,
     /// When it was asked last.
@@ -67,7 +70,25 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         let layers = RefCell::new(Rc::new(layers));
         let backup = RefCell::new(volume.opened.restore.as_deref().map(Backup::new));
         let (asking, asked, pending, relocated, is_outdated) = Default::default();
-        Rc::new(Ancestors { volume, peers, packs, layers, backup, asking, asked, pending, relocated, is_outdated })
+        let uses_cache = !is_point_reader(volume.name());
+        Rc::new(Ancestors {
+            volume,
+            peers,
+            packs,
+            layers,
+            backup,
+            uses_cache,
+            asking,
+            asked,
+            pending,
+            relocated,
+            is_outdated,
+        })
+    }
+
+    #[inline]
+    fn cache(&self) -> Option<&SharedBlocks> {
+        self.peers.cluster.shared().filter(|_| self.uses_cache)
     }
 
     /// Whether the volume has none, and no backup: it holds all that it shows.

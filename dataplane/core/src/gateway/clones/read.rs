@@ -93,7 +93,7 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         let presence = if is_last { None } else { Some(self.presence(layer, index).await?) };
         let Wanted { runs, is_dense } = Wanted::of(found, part, presence.as_deref());
         let cipher = self.volume.ciphers.of(layer.volume, index);
-        if let Some(shared) = self.peers.cluster.shared() {
+        if let Some(shared) = self.cache() {
             match shared.route(layer.source(index), &runs, self.volume.id()) {
                 Route::Cached(contents) => {
                     found.take_cached(&runs, contents, cipher);
@@ -122,7 +122,7 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         if let Some(known) = &*chunk.presence.borrow() {
             return Ok(known.clone());
         }
-        let found = match self.peers.cluster.shared() {
+        let found = match self.cache() {
             Some(shared) => self.remembered_presence(shared, layer, index).await?,
             None => self.ask_presence(layer, index).await?.unwrap_or_default(),
         };

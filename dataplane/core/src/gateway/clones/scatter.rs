@@ -64,7 +64,7 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
                 continue;
             }
             let route = |shared: &SharedBlocks| shared.route(layer.source(index), &runs, self.volume.id());
-            match self.peers.cluster.shared().map_or(Route::Bypass, route) {
+            match self.cache().map_or(Route::Bypass, route) {
                 Route::Cached(all) => found.take_cached(&runs, all, self.volume.ciphers.of(layer.volume, index)),
                 Route::Fill => return None,
                 Route::Bypass => {

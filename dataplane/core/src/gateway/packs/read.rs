@@ -26,15 +26,36 @@ impl<R: Runtime, C: Cluster> Packs<R, C> {
     }
 
     async fn load(&self, of: PackOf<'_>, distrusted: Option<u8>) -> Result<Option<Index>, Unreadable> {
-        // Every data fragment has the header, so it can be read even if its stripe cannot be decoded.
-        let mut header = Err(Unreadable::Lost);
+        let header = self.read_repeated(of, 0, distrusted).await?;
+        let Some(header) = Header::decode(&header, of.pack.id, of.pack.code) else { return Ok(None) };
+        match self.read_stream(of, header.layout(), header.index(), distrusted).await {
+            Err(Unreadable::Lost) if header.has_index_copies => Box::pin(self.load_copy(of, header, distrusted)).await,
+            read => Ok(Index::decode(header, &read?)),
+        }
+    }
+
+    async fn load_copy(
+        &self,
+        of: PackOf<'_>,
+        header: Header,
+        distrusted: Option<u8>,
+    ) -> Result<Option<Index>, Unreadable> {
+        let mut blocks = Vec::new();
+        for block in header.index_copy() {
+            blocks.push(self.read_repeated(of, block, distrusted).await?);
+        }
+        Ok(Index::decode(header, &Buffer::concat(&blocks)[..header.index().len()]))
+    }
+
+    /// Reads a block that every data fragment has. One of them is enough, even if its stripe cannot be decoded.
+    async fn read_repeated(&self, of: PackOf<'_>, block: u32, distrusted: Option<u8>) -> Result<Bytes, Unreadable> {
         for number in 0..of.pack.code.data {
-            if matches!(header, Err(Unreadable::Lost)) {
-                header = self.read_fragment(of, number, 0..1, distrusted).await;
+            match self.read_fragment(of, number, block..block + 1, distrusted).await {
+                Err(Unreadable::Lost) => {}
+                read => return read,
             }
         }
-        let Some(header) = Header::decode(&header?, of.pack.id, of.pack.code) else { return Ok(None) };
-        Ok(Index::decode(header, &self.read_stream(of, header.layout(), header.index(), distrusted).await?))
+        Err(Unreadable::Lost)
     }
 
     /// Blocks as the view sees them, like the response of a replica. The entries have no seq. Unwanted blocks are

@@ -44,7 +44,7 @@ impl<R: Runtime, C: Cluster> Packs<R, C> {
     /// Scrubs one of the volume's own packs.
     pub async fn scrub(&self, pack: &Pack) -> ScrubbedPack {
         let index = self.index(self.own(pack)).await;
-        let end = index.as_ref().map_or(1, |index| index.header.layout().fragment_blocks());
+        let end = index.as_ref().map_or(1, |index| index.header.fragment_blocks());
         let (mut found, mut from) = (ScrubbedPack::default(), 0);
         while from < end && !self.volume.is_stopped() {
             let paced = self.volume.pace.begin().await;

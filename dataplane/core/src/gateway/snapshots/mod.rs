@@ -21,7 +21,7 @@ use crate::ports::Runtime;
 use hold::Hold;
 use levee_proto::api::VolumeVersions;
 use std::rc::Rc;
-use tracing::{info, warn};
+use tracing::{debug, warn};
 
 pub struct Snapshots<R: Runtime, C: Cluster> {
     volume: Rc<Volume<R>>,
@@ -61,7 +61,7 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
             return Err(Invalid(format!("version {} is below {}, at which it writes", versions.version, known.head())));
         }
         if versions.version > known.head() {
-            info!(volume = %self.volume.name(), "writes at version {} from now on", versions.version);
+            debug!(volume = %self.volume.name(), "writes at version {} from now on", versions.version);
         }
         let (hold, is_deletion) = (versions.hold, has_deletions(&known.told(), &versions));
         let copies = self.volume.copies();
@@ -81,7 +81,7 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
     /// Tells the meta server what was done, until it has heard; and follows what it says then.
     pub async fn accomplished(self: &Rc<Self>, what: Accomplished) {
         let Some(versions) = self.peers.accomplished(what).await else { return };
-        info!(volume = %self.volume.name(), "{what:?}");
+        debug!(volume = %self.volume.name(), "{what:?}");
         if let Err(why) = self.follow(versions) {
             warn!(volume = %self.volume.name(), "the meta server's versions are refused: {why}");
         }

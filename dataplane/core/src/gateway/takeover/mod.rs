@@ -91,7 +91,9 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
         }
         self.is_examining.set(false);
         let took = volume.rt.now() - self.began;
-        info!(volume = %volume.name(), epoch = %volume.epoch(), "out of doubt after {} ms", took.as_millis());
+        if !levee_proto::api::is_point_reader(volume.name()) {
+            info!(volume = %volume.name(), epoch = %volume.epoch(), "out of doubt after {} ms", took.as_millis());
+        }
         volume.changed.notify();
     }
 

@@ -254,7 +254,9 @@ impl<R: Runtime> Volume<R> {
         if self.is_stopped() {
             return false;
         }
-        info!(volume = %self.name(), epoch = %self.epoch(), "gateway stops: {why}");
+        if !levee_proto::api::is_point_reader(self.name()) {
+            info!(volume = %self.name(), epoch = %self.epoch(), "gateway stops: {why}");
+        }
         self.stopped.replace(Some(Stopped(why.to_string())));
         true
     }

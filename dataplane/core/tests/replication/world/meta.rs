@@ -76,6 +76,7 @@ impl World {
             writer: None,
             salvage: None,
             confirm_reads: false,
+            serial: None,
             read_only: volume.read_only,
             encryption: self.encryption(id),
         }

@@ -19,7 +19,7 @@ impl World {
     }
 
     pub fn set_cold(&self, id: VolumeId, gateway: &TestGateway, policy: ColdPolicy, pass: bool) {
-        let orders = ColdOrders { policy: Some(policy), class: policy.class, pass, reserved: None };
+        let orders = ColdOrders { policy: Some(policy), class: policy.class, pass, frees_all: pass, reserved: None };
         gateway.set_versions(self.change_versions(id, |v| v.cold = Some(Box::new(orders)))).unwrap();
     }
 

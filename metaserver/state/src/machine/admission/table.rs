@@ -117,6 +117,7 @@ operations! {
     Resize          "resized"                       [. x x x .   r . .   . x x   . . .   . . . . .]
     Shrink          "made smaller"                  [x x x x x   . . x   x x x   . . .   x x x x x]
     Rename          "renamed"                       [x x x x x   . . .   . x x   x x .   x x x x x]
+    SetIdentity     "given other identifiers"       [. x x . .   x . .   x x x   . . .   x x . . x]
     ResetEpochs     "given new epochs"              [. . . . .   . . .   . x x   . . .   x x x x x]
     BeginJob        "reserved for a transfer"       [. . . . .   . . .   . x x   . . .   x x x x x]
     Export          "exported or copied"            [. . . . .   . . .   . . .   x . .   . . . . .]

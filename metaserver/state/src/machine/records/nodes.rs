@@ -40,6 +40,9 @@ pub struct Node {
     /// The address of its iSCSI target.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub portal: Option<String>,
+    /// Its addresses on further networks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub other_portals: Vec<String>,
 }
 
 /// A disk that was registered once. It stays known when its node starts without it.

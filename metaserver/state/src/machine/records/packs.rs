@@ -20,6 +20,9 @@ pub struct Cold {
     /// Why the last pass has left a chunk unpacked.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
+    /// An operator has requested the pending pass.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub frees_all: bool,
 }
 
 /// Fragments that a gateway is writing. They count as placed on their disks.

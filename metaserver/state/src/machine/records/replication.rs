@@ -1,6 +1,6 @@
 //! Replication groups: see [`crate::replication`].
 
-use levee_proto::api::{ReplicationSettings, SiteRole, TransferPlan};
+use levee_proto::api::{MissingVolume, ReplicationSettings, SiteRole, TransferPlan, VerificationCursor};
 use levee_proto::{NodeId, Version, VolumeId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -48,6 +48,28 @@ pub(crate) struct ReplicatedGroup {
     pub since_ms: u64,
     pub revision: u64,
     pub sent_bytes: u64,
+    /// Both sites knew version 2 of the protocol at the last contact.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_protocol_2: bool,
+    /// The other site's highest term that this site's last promotion has replaced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaced_term: Option<u64>,
+    /// The term of the other site, if both were promoted independently.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rival_term: Option<u64>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<MissingVolume>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verification: Option<Verification>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Verification {
+    pub started_ms: u64,
+    /// Absent at the end. Members are visited in the order of their keys.
+    pub next: Option<VerificationCursor>,
+    pub differing_bytes: BTreeMap<Uuid, u64>,
+    pub problem: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,6 +100,9 @@ pub(crate) struct Transfer {
     pub is_final: bool,
     pub base: Option<Uuid>,
     pub plans: Vec<TransferPlan>,
+    /// The sizes at the primary of the volumes that are larger here.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub smaller: BTreeMap<Uuid, u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,6 +112,9 @@ pub(crate) struct ReplicatorSession {
     /// Of the last step.
     pub serial: u64,
     pub renewed_ms: u64,
+    /// How often a demoted site has confirmed its final point in this session.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub confirmations: Option<u64>,
 }
 
 impl ReplicatedGroup {
@@ -111,6 +139,11 @@ impl ReplicatedGroup {
             since_ms: 0,
             revision: 0,
             sent_bytes: 0,
+            has_protocol_2: false,
+            replaced_term: None,
+            rival_term: None,
+            missing: Vec::new(),
+            verification: None,
         }
     }
 
@@ -118,12 +151,29 @@ impl ReplicatedGroup {
         self.members.values().map(|member| member.volume).collect()
     }
 
+    pub fn keyed_volumes(&self) -> Vec<(Uuid, VolumeId)> {
+        self.members.iter().map(|(key, member)| (*key, member.volume)).collect()
+    }
+
     /// The point with this id, unless it is in doubt.
     pub fn point(&self, id: Uuid) -> Option<&Point> {
         self.points.iter().find(|point| point.id == id && !point.is_doubtful)
     }
 
-    pub fn next_term(&self) -> u64 {
-        self.term + if (self.term % 2 == 1) == self.is_origin { 2 } else { 1 }
+    pub fn is_own_term(&self, term: u64) -> bool {
+        (term % 2 == 1) == self.is_origin
+    }
+
+    /// Begins a term of this site above all that it knows of.
+    pub fn raise_term(&mut self, records_replaced: bool) {
+        let rival = self.rival_term.take();
+        let replaced = Some(self.term).filter(|term| !self.is_own_term(*term)).max(rival).max(self.replaced_term);
+        let known = self.term.max(rival.unwrap_or(0));
+        self.term = known + if self.is_own_term(known) { 2 } else { 1 };
+        self.replaced_term = records_replaced.then_some(replaced.unwrap_or(0));
+    }
+
+    pub fn is_contested(&self) -> bool {
+        self.role.sends() && self.rival_term.is_some()
     }
 }

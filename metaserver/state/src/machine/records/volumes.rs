@@ -111,6 +111,12 @@ pub struct Volume {
     pub iscsi: Option<Box<IscsiAccess>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scrub: Option<Box<ScrubPosition>>,
+    /// Its default identifiers are not those of releases up to 0.3.0.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub has_unique_identity: bool,
+    /// Replaces the default identifiers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity: Option<Box<levee_proto::api::DiskIdentity>>,
 }
 
 /// An unfinished change of a volume's class or copies.
@@ -189,6 +195,8 @@ impl Volume {
             second_socket: None,
             private_socket: None,
             kept: None,
+            has_unique_identity: false,
+            identity: None,
             chunks: ChunkMap::default(),
             parent: None,
             history: None,

@@ -1,12 +1,14 @@
 //! `levee backup`: snapshots in a repository, and volumes made of them.
 
 mod create;
+pub mod facilities;
 mod maintain;
 mod open;
+mod plan;
 mod restore;
 mod retention;
 mod run;
-mod settings;
+pub mod settings;
 mod site;
 
 pub use open::open_at;

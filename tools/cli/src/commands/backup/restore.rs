@@ -1,7 +1,8 @@
 //! `levee backup restore` and `preheat`: volumes and images made of backups.
 
 use super::create::QUEUE;
-use super::settings::{Settings, has_type, is_missing_project};
+use super::plan::{Plan, volume_type};
+use super::settings::{Settings, is_missing_project};
 use crate::cli::{Place, Preheat, Restore};
 use crate::commands::image;
 use crate::commands::transfer::is_fresh;
@@ -19,7 +20,6 @@ use levee_host::transfer;
 use levee_proto::api::*;
 use levee_proto::units::show_size;
 use serde_json::json;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -27,80 +27,6 @@ use tokio::sync::mpsc::channel;
 
 /// How long the snapshot of an image takes at most: nothing is written to it.
 const SEAL_PATIENCE: Duration = Duration::from_secs(60);
-
-/// The volumes to create: the command's options, and else the backup's settings.
-pub struct Plan {
-    names: Family,
-    copies: u8,
-    min_copies: u8,
-    class: Option<DiskClass>,
-    options: VolumeOptions,
-    limits: IoPolicy,
-}
-
-impl Plan {
-    pub async fn new(
-        meta: &MetaClient,
-        args: &Restore,
-        stored: &Settings,
-        names: Family,
-        out: &Output,
-    ) -> anyhow::Result<Plan> {
-        // A copy beside the original must not get its labels and protection unasked: programs act on them.
-        let mut settings = if args.all || args.same_settings { stored.clone() } else { Settings::default() };
-        let copies = args.copies.or(settings.copies).unwrap_or(DEFAULT_COPIES);
-        let min_copies = min_copies_for(copies, args.min_copies.or(settings.min_copies.map(|min| min.min(copies))))?;
-        settings.labels.extend(args.marks.labels());
-        if args.lazy && settings.class.is_some() {
-            out.note(&format!(
-                "levee: {} is not restricted to its class of disks: that needs a full restore",
-                names.name
-            ));
-        }
-        if args.failover.is_none()
-            && let Some(policy) = &settings.failover
-            && !is_known_group(meta, policy).await?
-        {
-            out.note(&format!("levee: {} has no failover: this cluster lacks the group '{policy}'", names.name));
-            settings.failover = None;
-        }
-        let options = VolumeOptions {
-            encrypt: args.encrypt,
-            labels: settings.labels,
-            protected: settings.protected || args.marks.protect,
-            volume_type: volume_type(meta, args.volume_type.clone(), stored).await?,
-            failover: args.failover.clone().or(settings.failover),
-        };
-        let class = args.class.map(Into::into).or(settings.class);
-        Ok(Plan { names, copies, min_copies, class, options, limits: settings.own_limits })
-    }
-
-    /// Takes out what can be set later, and gives the new volume these labels instead.
-    pub fn defer(&mut self, labels: BTreeMap<String, String>) -> (UpdateVolume, IoPolicy) {
-        let labels = std::mem::replace(&mut self.options.labels, labels);
-        let update = UpdateVolume {
-            labels: labels.into_iter().map(|(key, value)| (key, Some(value))).collect(),
-            protected: std::mem::take(&mut self.options.protected).then_some(true),
-            ..Default::default()
-        };
-        (update, std::mem::take(&mut self.limits))
-    }
-}
-
-/// The one that is asked for, or else that of the backup if this cluster has it.
-async fn volume_type(meta: &MetaClient, asked: Option<String>, stored: &Settings) -> anyhow::Result<Option<String>> {
-    match (asked, &stored.volume_type) {
-        (None, Some(stored)) => Ok(has_type(meta, &stored.name).await?.then(|| stored.name.clone())),
-        (asked, _) => Ok(asked),
-    }
-}
-
-async fn is_known_group(meta: &MetaClient, policy: &str) -> anyhow::Result<bool> {
-    let nodes = meta.nodes().await?;
-    let names = |node: &NodeInfo| [Some(node.name.clone()), node.zone.clone(), node.rack.clone()];
-    let known: Vec<String> = nodes.iter().flat_map(names).flatten().collect();
-    Ok(policy == FAILOVER_ANY || policy.split(',').all(|name| known.iter().any(|it| it == name)))
-}
 
 pub enum Restored {
     Lazily(CreatedClones),
@@ -132,10 +58,10 @@ pub async fn restore(meta: &MetaClient, repository: &Repository, args: &Restore,
         settings.create_prerequisites(meta, project).await?;
         out.note(&format!("levee: project {project} is created with the settings in the backup"));
     }
-    let plan = Plan::new(meta, args, &settings, names, out).await?;
+    let plan = Plan::new(meta, args, (&backup.name, &settings), names, out).await?;
     let restored = carry_out(meta, repository, &backup, plan, args, out).await?;
     if is_new_project {
-        let applied = settings.project.apply(meta, project).await;
+        let applied = settings.project.apply(meta, project, out).await;
         applied.with_context(|| format!("{volume} is restored, but not the settings of its project"))?;
     }
     match &restored {
@@ -159,19 +85,22 @@ pub async fn carry_out(
     args: &Restore,
     out: &Output,
 ) -> anyhow::Result<Restored> {
-    let Plan { names, copies, min_copies, class, mut options, limits } = plan;
+    let Plan { names, copies, min_copies, class, mut options, limits, identity } = plan;
     let (size, all_names) = (args.size.unwrap_or(backup.disk.size), names.clone());
     ensure!(size >= backup.disk.size, "--size is below the {} of backup {}", show_size(backup.disk.size), backup.name);
     let restored = if args.lazy {
         let from = SnapshotName::parse(&backup.name).context("the backup's name is not valid")?;
         let request = CreateClones { size: args.size, options, ..clones(&from, names, copies, min_copies) };
-        Restored::Lazily(begin(meta, repository, request, out).await?)
+        let created = begin(meta, repository, request, out).await?;
+        set_identity(meta, &all_names.name, identity, out).await;
+        Restored::Lazily(created)
     } else {
         // A protected volume could not be discarded after a failure.
         let (name, protected) = (names.name, std::mem::take(&mut options.protected));
         options.encrypt |= backup.disk.encrypted;
         let request = CreateVolume { name: name.clone(), size, copies, min_copies, class, options };
         let mut volume = meta.create_volume(&request).await?;
+        volume = set_identity(meta, &name, identity, out).await.unwrap_or(volume);
         let on_damage = if args.partial { OnDamage::Skip } else { OnDamage::Fail };
         let missing = match fill(meta, repository, (backup, on_damage), &volume, &args.place, out).await {
             Ok(missing) => missing,
@@ -191,6 +120,16 @@ pub async fn carry_out(
         meta.set_volume_qos(&name, &limits).await.with_context(|| format!("{name} is restored, but not its limits"))?;
     }
     Ok(restored)
+}
+
+async fn set_identity(
+    meta: &MetaClient,
+    name: &str,
+    identity: Option<Box<DiskIdentity>>,
+    out: &Output,
+) -> Option<VolumeInfo> {
+    let updated = meta.update_volume(name, &UpdateVolume { identity: Some(identity?), ..Default::default() }).await;
+    updated.inspect_err(|error| out.note(&format!("levee: {name} has a new serial number and WWID: {error}"))).ok()
 }
 
 /// Deletes the volume of a failed restore. A user who gave up waiting may have reused the name or the volume.
@@ -224,8 +163,22 @@ pub async fn lazily(
     out: &Output,
 ) -> anyhow::Result<()> {
     let are_many = request.names.count.is_some();
-    let created = begin(meta, repository, request, out).await?;
+    let created = begin(meta, repository, with_type(meta, repository, request, out).await?, out).await?;
     out.result(&created, || told(&created, are_many))
+}
+
+/// Gives the request the backup's volume type, unless it has one.
+async fn with_type(
+    meta: &MetaClient,
+    repository: &Repository,
+    mut request: CreateClones,
+    out: &Output,
+) -> anyhow::Result<CreateClones> {
+    if request.options.volume_type.is_none() {
+        let stored = Settings::of_backup(&repository.backup(&meta.full_name(&request.from.to_string()).await?).await?)?;
+        request.options.volume_type = volume_type(meta, &stored, &request.names.name, out).await?;
+    }
+    Ok(request)
 }
 
 async fn begin(
@@ -239,8 +192,6 @@ async fn begin(
     if let Some(error) = unrecorded {
         out.note(&format!("levee: keep backup {name} until the restore is complete; it cannot be recorded: {error:#}"));
     }
-    let asked = request.options.volume_type.take();
-    request.options.volume_type = volume_type(meta, asked, &Settings::of_backup(&backup)?).await?;
     // The cluster only shows this name, and the backup may be of another project.
     request.from.volume = plain_name(&request.from.volume).into();
     let (content, size) = (backup.content()?, backup.disk.size);
@@ -287,7 +238,7 @@ pub async fn preheat(meta: &MetaClient, repository: &Repository, args: &Preheat,
         false => format!("{volume}-{snapshot}"),
     });
     let request = clones(&args.name, Family::single(&name), args.copies, min_copies_for(args.copies, None)?);
-    begin(meta, repository, request, out).await?;
+    begin(meta, repository, with_type(meta, repository, request, out).await?, out).await?;
     seal(meta, repository, &backup, &name).await?;
     if args.wait {
         let bar = out.spinner("fetching the backup");

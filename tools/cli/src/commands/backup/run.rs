@@ -120,8 +120,11 @@ async fn of_run(
     snapshots.retain(|it| is_stamped(&it.name, &schedule.name) && owner_of(&it.volume) == owner_of(&schedule.name));
     // The cluster itself reports snapshots that it could not take.
     for volume in without_snapshot(schedule, &snapshots, &stamp).into_iter().filter(|_| info.problem.is_none()) {
-        let is_deleted = meta.volume(volume).await.is_err_and(|error| error.is(ProblemKind::NotFound));
-        if !is_deleted && !repository.has(&meta.full_name(&format!("{volume}@{stamp}")).await?).await? {
+        let is_skipped = match meta.volume(volume).await {
+            Ok(found) => found.replication.is_some_and(|group| group.role == SiteRole::Standby),
+            Err(error) => error.is(ProblemKind::NotFound),
+        };
+        if !is_skipped && !repository.has(&meta.full_name(&format!("{volume}@{stamp}")).await?).await? {
             let advice = format!("`levee schedule run {}` takes a new one", schedule.name);
             failed.push(format!("volume {volume}: its snapshot {stamp} is gone, and has no backup; {advice}"));
         }

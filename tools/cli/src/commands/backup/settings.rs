@@ -2,8 +2,10 @@
 //!
 //! They are part of the format `backup-manifest`.
 
+use super::facilities::{if_visible, type_obstacle};
+use crate::output::Output;
 use anyhow::Context;
-use levee_api_client::{ClientError, MetaClient};
+use levee_api_client::MetaClient;
 use levee_backup::Backup;
 use levee_proto::api::*;
 use serde::{Deserialize, Serialize};
@@ -25,6 +27,8 @@ pub struct Settings {
     /// The volume's limits beyond those of its type.
     pub own_limits: IoPolicy,
     pub project: ProjectSettings,
+    /// Absent in the backups of releases up to 0.3.0, which ignore it.
+    pub identity: Option<Box<DiskIdentity>>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -34,14 +38,6 @@ pub struct ProjectSettings {
     qos: ProjectQos,
     default_type: Option<VolumeType>,
     encrypt_by_default: bool,
-}
-
-/// A project may have no key, and a token may not see everything.
-fn if_visible<T>(result: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
-    match result {
-        Err(error) if error.is(ProblemKind::NotFound) || error.is(ProblemKind::Forbidden) => Ok(None),
-        result => result.map(Some),
-    }
 }
 
 impl Settings {
@@ -76,12 +72,14 @@ impl Settings {
             own_limits: beyond(&effective, &volume_type.as_ref().map(|it| it.policy).unwrap_or_default(), volume.size),
             volume_type,
             project,
+            identity: volume.identity.clone(),
         })
     }
 
-    /// Creates the project and the volume type if the cluster lacks them.
+    /// Creates the project if the cluster lacks it, and the volume type if the cluster can have it.
     pub async fn create_prerequisites(&self, meta: &MetaClient, project: &str) -> anyhow::Result<()> {
-        create_type(meta, self.volume_type.as_ref()).await?;
+        // The plan of the restore reports a type that is missing.
+        let _ = create_type(meta, self.volume_type.as_ref()).await;
         if is_missing_project(meta, project).await? {
             // Its quotas come last: they may be below what it uses.
             meta.create_project(&CreateProject { name: project.into(), quotas: BTreeMap::new() }).await?;
@@ -92,10 +90,18 @@ impl Settings {
 
 impl ProjectSettings {
     /// Changes only what is still at its default.
-    pub async fn apply(&self, meta: &MetaClient, project: &str) -> anyhow::Result<()> {
+    pub async fn apply(&self, meta: &MetaClient, project: &str, out: &Output) -> anyhow::Result<()> {
         if self.qos != ProjectQos::default() && meta.project_qos(project).await? == ProjectQos::default() {
-            create_type(meta, self.default_type.as_ref()).await?;
-            meta.set_project_qos(project, &self.qos).await?;
+            let mut qos = self.qos.clone();
+            // A failure shows as an obstacle. Such a default would make every new volume of the project fail.
+            let _ = create_type(meta, self.default_type.as_ref()).await;
+            if let Some(name) = &self.qos.default_type
+                && let Some(why) = type_obstacle(meta, name).await?
+            {
+                out.note(&format!("levee: project {project} lacks its default type '{name}': {why}"));
+                qos.default_type = None;
+            }
+            meta.set_project_qos(project, &qos).await?;
         }
         if !self.quotas.is_empty() && meta.project_named(project).await?.quotas.is_empty() {
             let quotas = self.quotas.iter().map(|(resource, quota)| (*resource, Some(*quota))).collect();
@@ -118,7 +124,7 @@ pub async fn is_missing_project(meta: &MetaClient, project: &str) -> anyhow::Res
     Ok(project != DEFAULT_PROJECT && if_visible(meta.project_named(project).await)?.is_none())
 }
 
-pub async fn has_type(meta: &MetaClient, name: &str) -> anyhow::Result<bool> {
+async fn has_type(meta: &MetaClient, name: &str) -> anyhow::Result<bool> {
     Ok(if_visible(meta.volume_types().await)?.into_iter().flatten().any(|it| it.name == name))
 }
 
@@ -132,7 +138,7 @@ pub async fn create_types(meta: &MetaClient, backups: impl Iterator<Item = &Back
     }
 }
 
-async fn create_type(meta: &MetaClient, wanted: Option<&VolumeType>) -> anyhow::Result<()> {
+pub async fn create_type(meta: &MetaClient, wanted: Option<&VolumeType>) -> anyhow::Result<()> {
     if let Some(wanted) = wanted
         && !has_type(meta, &wanted.name).await?
     {

@@ -3,7 +3,8 @@
 //! A volume that fails does not stop the others, and those that exist are left alone, so the command can be repeated.
 //! A volume has a label from its creation until it is complete, so a repetition recognizes what an interruption left.
 
-use super::restore::{self, Plan};
+use super::plan::Plan;
+use super::restore;
 use super::settings::{ProjectSettings, Settings, UNFINISHED_LABEL, create_types};
 use crate::cli::Restore;
 use crate::errors::{Found, is_interrupted};
@@ -71,7 +72,7 @@ pub async fn restore_all(
         }
     }
     for (project, settings) in projects {
-        let applied = settings.apply(meta, &project).await;
+        let applied = settings.apply(meta, &project, out).await;
         report.failed.extend(applied.err().map(|error| format!("the settings of project {project}: {error:#}")));
     }
     out.result(&report, || describe(&report))?;
@@ -103,7 +104,7 @@ async fn restore_one(
     {
         return Ok((settings.project, false));
     }
-    let mut plan = Plan::new(meta, args, &settings, Family::single(volume), out).await?;
+    let mut plan = Plan::new(meta, args, (&backup.name, &settings), Family::single(volume), out).await?;
     let missing = if args.lazy { LACKS_SETTINGS } else { LACKS_DATA };
     let (mut update, limits) = plan.defer([(UNFINISHED_LABEL.into(), missing.into())].into());
     let mut complete = Ok(());

@@ -1,6 +1,7 @@
 //! `levee fleet`: a client of several independent clusters, without state of its own.
 
 mod ask;
+mod carry;
 mod create;
 mod file;
 mod lists;

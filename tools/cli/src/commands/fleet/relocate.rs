@@ -4,6 +4,7 @@
 //! demoted before the target is promoted, and is deleted in one command with its group: only one can be attached.
 
 use super::ask::{all, found};
+use super::carry;
 use super::file::Cluster;
 use crate::cli::Move;
 use crate::commands::replication;
@@ -92,6 +93,10 @@ impl Mover<'_> {
             self.demote(&source.cluster.meta, group).await?;
             to.promote_group(&self.group, &PromoteGroup::default()).await?;
         }
+        if let Some(source) = &source {
+            let carried = carry::settings(source.cluster, target.cluster, name, self.out).await;
+            carried.with_context(|| format!("'{name}' was moved, but not its settings: run the command again"))?;
+        }
         let mut served = None;
         if let Some(node) = &self.args.attach {
             let attach = async {
@@ -130,6 +135,7 @@ impl Mover<'_> {
         }
         ensure!(!target.replicators.is_empty(), "the fleet's file lists no replicators of cluster '{}'", target.name);
         self.check_no_snapshots(meta).await?;
+        carry::prepare(source.cluster, target, &meta.volume(name).await?).await?;
         let rate = self.args.rate.filter(|rate| *rate > 0);
         let settings = ReplicationSettings { interval_seconds: MIN_INTERVAL_S, rate, copies: None };
         let (volumes, peers) = (vec![name.into()], target.replicators.clone());

@@ -19,6 +19,9 @@ use levee_proto::units::show_time;
 use serde_json::json;
 use std::time::Duration;
 
+/// How long an adoption waits for the primary to offer its volumes.
+const OFFER_WAIT: Duration = Duration::from_secs(15);
+
 pub async fn run(command: &Replication, global: &Global, out: &Output) -> Result<()> {
     if let Replication::Certificates { directory, site, addresses } = command {
         return certificates::create(directory, site, addresses, out);
@@ -36,6 +39,13 @@ pub async fn run(command: &Replication, global: &Global, out: &Output) -> Result
         Replication::Remove(args) => {
             (&args.group.name, UpdateReplicationGroup { remove: full(&args.volumes), ..Default::default() })
         }
+        Replication::Resync(args) => {
+            let group = meta.act_on_members(&args.group.name, "resync", full(&args.volumes)).await?;
+            let wait = format!("`levee replication sync {}` waits for it", group.name);
+            return out
+                .result(&group, || format!("The next transfer compares {} in full; {wait}.", args.volumes.join(", ")));
+        }
+        Replication::Adopt(args) => return adopt(meta, &args.group.name, full(&args.volumes), out).await,
         Replication::Set { group, peer, settings } => (&group.name, changes(peer, settings)?),
         _ => return run_on_group(command, meta, out).await,
     };
@@ -55,6 +65,7 @@ async fn run_on_group(command: &Replication, meta: &MetaClient, out: &Output) ->
             let group = sync(meta, &args.group.name, args.timeout, out).await?;
             out.result(&group, || format!("The standby of group {} has all earlier writes.", group.name))
         }
+        Replication::Verify(args) => wait::verify(meta, &args.group.name, args.timeout, out).await,
         Replication::Demote(args) => {
             let group = demote(meta, &args.group.name, args.timeout, out).await?;
             let name = &group.name;
@@ -121,12 +132,15 @@ async fn promote(meta: &MetaClient, name: &str, request: &PromoteGroup, out: &Ou
     if request.force {
         let loss = async {
             let group = meta.replication_group(name).await?;
-            Ok(match group.lag_ms.filter(|_| group.role == SiteRole::Standby) {
-                Some(ms) => {
-                    format!("Group {name} will lack the other site's writes of the last {}", show_time(ms / 1000 + 1))
-                }
-                None => format!("Group {name} will lack the other site's writes that have not arrived here"),
-            })
+            let lag = group.lag_ms.filter(|_| group.role == SiteRole::Standby);
+            let writes = lag
+                .map_or("that have not arrived here".into(), |ms| format!("of the last {}", show_time(ms / 1000 + 1)));
+            let mut loss = format!("Group {name} will lack the other site's writes {writes}");
+            loss.extend(group.missing.iter().map(|missing| format!(", and volume {}", missing.name)));
+            if request.content == Some(PromotedContent::Point) {
+                loss += "; whatever was written here since its newest recovery point will remain only in snapshots";
+            }
+            Ok(loss)
         };
         out.confirm(loss).await?;
     }
@@ -134,10 +148,25 @@ async fn promote(meta: &MetaClient, name: &str, request: &PromoteGroup, out: &Ou
     out.result(&group, || format!("This site is the primary of group {name}, with {}.", group.volumes.join(", ")))
 }
 
+async fn adopt(meta: &MetaClient, name: &str, volumes: Vec<String>, out: &Output) -> Result<()> {
+    let is_offered = async || {
+        let Ok(group) = meta.replication_group(name).await else { return anyhow::Ok(None) };
+        let is_known = |volume| group.volumes.contains(volume) || group.missing.iter().any(|it| it.name == *volume);
+        Ok((group.role != SiteRole::Standby || volumes.iter().all(is_known)).then_some(()))
+    };
+    // After the timeout, the refusal says what is missing.
+    wait_for(OFFER_WAIT, is_offered).await?;
+    let loss =
+        format!("The primary's data will replace that of {}, which will remain only in snapshots", volumes.join(", "));
+    out.confirm(std::future::ready(Ok(loss))).await?;
+    let group = meta.act_on_members(name, "adopt", volumes).await?;
+    out.result(&group, || show::describe(&group))
+}
+
 async fn rejoin(meta: &MetaClient, name: &str, timeout: Duration, out: &Output) -> Result<()> {
     let has_heard = async || {
         let group = meta.replication_group(name).await?;
-        anyhow::Ok((!group.role.sends()).then_some(()))
+        anyhow::Ok((!group.role.sends() || group.is_contested).then_some(()))
     };
     // After the timeout, the refusal says what is missing.
     wait_for(timeout, has_heard).await?;

@@ -5,7 +5,7 @@ use crate::commands::usage::{self, IfDetached};
 use crate::output::{Output, local};
 use crate::table::Columns;
 use levee_api_client::{ClientError, MetaClient};
-use levee_proto::api::{ProblemKind, ReplicationGroup};
+use levee_proto::api::{GroupVerification, ProblemKind, ReplicationGroup};
 use levee_proto::units::{show_size, show_time};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -107,9 +107,18 @@ pub fn describe(group: &ReplicationGroup) -> String {
         ("Replicator", group.replicator.as_ref().map(|node| format!("on {node}"))),
         ("Unshipped", group.unshipped.as_ref().map(|name| format!("the snapshots @{name}, unless deleted since"))),
         ("Suspended", group.suspended.as_ref().map(|why| format!("{why}: see `levee doctor`"))),
+        ("Verified", group.verification.as_ref().map(verification)),
         ("Problem", group.problem.clone()),
     ];
-    lines.into_iter().filter_map(|(title, text)| Some(format!("{title:<12}{}\n", text?))).collect()
+    let missing = group.missing.iter().map(|it| ("Missing", Some(format!("{}: {}", it.name, it.reason))));
+    lines.into_iter().chain(missing).filter_map(|(title, text)| Some(format!("{title:<12}{}\n", text?))).collect()
+}
+
+fn verification(last: &GroupVerification) -> String {
+    let differing = last.differing_bytes.iter().map(|(name, bytes)| format!("{name} differs in {}", show_size(*bytes)));
+    let found: Vec<String> = differing.chain(last.problem.clone()).collect();
+    let found = if found.is_empty() { "no difference".into() } else { found.join("; ") };
+    format!("{} % since {}: {found}", last.percent, local(last.started_ms))
 }
 
 /// The groups with the longest lag.

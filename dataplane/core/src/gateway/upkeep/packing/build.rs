@@ -4,16 +4,18 @@
 //! go on, and the pack is of use only if none arrives.
 
 use super::copy::{Job, live_entries};
+use super::spans::Spans;
 use super::swap::Built;
 use super::{Packing, Skipped};
 use crate::gateway::chunk::{Chunk, Held, Mode};
 use crate::gateway::cluster::Cluster;
-use crate::gateway::volume::Invalid;
-use crate::pack::Writer;
+use crate::gateway::packs::Unreadable;
+use crate::gateway::volume::{Invalid, live_views};
+use crate::pack::{NotPacked, Writer};
 use crate::ports::Runtime;
 use crate::sync::{join_all, timeout};
 use levee_proto::api::{DiskClass, PackCode, PackInfo, PackStep};
-use levee_proto::wire::BlockEntry;
+use levee_proto::wire::{BlockEntry, BlockKind};
 use levee_proto::{BLOCKS_PER_CHUNK, Seq};
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -46,10 +48,12 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         let covered = self.until_quiet(chunk).await?;
         let older = match &chunk.pack {
             Some(pack) if !crate::mutant!("a merge omits the older pack") => {
-                Some(self.packs.index(self.packs.own(pack)).await?)
+                Some(self.packs.index(self.packs.own(pack)).await)
             }
             _ => None,
         };
+        let is_index_lost = matches!(older, Some(Err(Unreadable::Lost)));
+        let older = older.filter(|_| !is_index_lost).transpose()?;
         let live = |own| {
             let all = match &older {
                 Some(index) => index.merged_with(own),
@@ -58,9 +62,23 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
             live_entries(all, &self.volume.versions.keep())
         };
         let entries = self.agreed_entries(chunk, Seq::ZERO, covered, live).await?;
+        let views = live_views(&self.volume.versions.told());
+        if is_index_lost {
+            self.check_hidden(chunk.index, &entries, &views)?;
+        }
+        let blocks = entries.iter().filter(|entry| entry.kind == BlockKind::Data).count();
+        if self.watches.borrow_mut().of(chunk.index).too_large.is_some_and(|(of, least)| of == code && blocks >= least)
+        {
+            return Err(NotPacked::TooLarge.into());
+        }
         let begin = PackStep::Begin { index: chunk.index, chunk: chunk.id, code, class };
         let is_expected = |pack: &PackInfo| pack.code == code && pack.fragments.len() == usize::from(code.width());
-        self.with_reservation(begin, is_expected, async |pack| self.build(chunk, pack, covered, entries).await).await
+        let build = async |pack: &PackInfo| self.build(chunk, pack, covered, (entries, Spans::new(&views))).await;
+        let built = self.with_reservation(begin, is_expected, build).await;
+        // Only compression tells whether it fits. Another attempt is worth its writes when a part of it is gone.
+        let too_large = built == Err(NotPacked::TooLarge.into());
+        self.watches.borrow_mut().of(chunk.index).too_large = too_large.then_some((code, blocks - blocks / 16));
+        built
     }
 
     async fn build(
@@ -68,14 +86,16 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         chunk: &Rc<Chunk>,
         pack: &PackInfo,
         covered: u64,
-        entries: Vec<BlockEntry>,
+        (entries, spans): (Vec<BlockEntry>, Spans),
     ) -> Result<(), Skipped> {
         let open = |fragment| self.peers.open_fragment(chunk.index, (pack.id, pack.code), fragment);
         let fragments = join_all(pack.fragments.iter().map(open)).await.into_iter().collect::<Result<Vec<_>, _>>()?;
         // Ciphertext does not compress.
         let writer = Writer::new(pack.id, pack.code, self.volume.opened.encryption.is_none());
-        let mut job = Job { chunk, fragments: &fragments, writer, covered, versions: BTreeSet::new() };
+        let (versions, spans, yielded_at) = (BTreeSet::new(), Some(spans), self.volume.rt.now());
+        let mut job = Job { chunk, fragments: &fragments, writer, covered, versions, spans, yielded_at };
         self.copy(&mut job, entries, true).await?;
+        job.spans = None;
         let budget = self.converge(&mut job).await?;
         let mut held = self.hold_writes(chunk).await;
         let mut finishing = pin!(self.finish(job, budget));
@@ -158,6 +178,6 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         };
         let sealed = join_all(fragments.iter().filter(|_| !crate::mutant!("a pack is not sealed")).map(seal)).await;
         sealed.into_iter().collect::<Result<(), _>>()?;
-        Ok(Built { covered, version, versions, data_blocks, fragment_blocks: header.layout().fragment_blocks() })
+        Ok(Built { covered, version, versions, data_blocks, fragment_blocks: header.fragment_blocks() })
     }
 }

@@ -5,6 +5,7 @@ use super::watch::cold_after;
 use super::{Packing, REFUSED_PAUSE, Skipped};
 use crate::gateway::chunk::{Chunk, Pack};
 use crate::gateway::cluster::Cluster;
+use crate::gateway::packs::Unreadable;
 use crate::gateway::peers::Waits;
 use crate::gateway::volume::live_views;
 use crate::ports::Runtime;
@@ -16,6 +17,8 @@ use tracing::debug;
 
 /// A pack is merged when its successor has this part of its size, or this part of it is dead.
 const MERGE_PART: u32 = 4;
+/// Or when its successor has one extent for so many of its blocks. Each extent costs a scan one more disk read.
+const BLOCKS_PER_EXTENT: u32 = 10;
 
 impl<R: Runtime, C: Cluster> Packing<R, C> {
     /// Packs the chunk if that is due. Returns whether a pack was attempted, and whether a pass is done with the chunk.
@@ -37,7 +40,11 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         if !may_retry {
             return (false, is_given_up || !is_pass);
         }
-        let is_due = self.is_due(chunk, code, is_cold).await;
+        let is_due = match self.is_due(chunk, code, is_cold, is_pass && orders.frees_all).await {
+            // Packing finds out whether the index is still needed.
+            Err(error) if error == Unreadable::Lost.into() => Ok(true),
+            is_due => is_due,
+        };
         let has_worked = is_due == Ok(true);
         let outcome = match is_due {
             Ok(true) => self.pack(chunk, code, self.class_of(chunk, orders)).await,
@@ -80,7 +87,7 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         told.prune && pack.is_pruned(&live_views(&told)) != Some(true)
     }
 
-    async fn is_due(&self, chunk: &Rc<Chunk>, code: PackCode, is_cold: bool) -> Result<bool, Skipped> {
+    async fn is_due(&self, chunk: &Rc<Chunk>, code: PackCode, is_cold: bool, frees_all: bool) -> Result<bool, Skipped> {
         if let Some(pack) = &chunk.pack {
             if self.awaits_pruning(pack) && pack.versions.borrow().is_none() {
                 let index = self.packs.index(self.packs.own(pack)).await?;
@@ -98,12 +105,12 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         if !is_cold || self.watches.borrow_mut().of(chunk.index).examined == state {
             return Ok(false);
         }
-        let is_worthwhile = self.is_worthwhile(chunk).await?;
+        let is_worthwhile = self.is_worthwhile(chunk, frees_all).await?;
         self.watches.borrow_mut().of(chunk.index).examined = state.filter(|_| !is_worthwhile);
         Ok(is_worthwhile)
     }
 
-    async fn is_worthwhile(&self, chunk: &Rc<Chunk>) -> Result<bool, Skipped> {
+    async fn is_worthwhile(&self, chunk: &Rc<Chunk>, frees_all: bool) -> Result<bool, Skipped> {
         let member = chunk.some_current().filter(|_| chunk.is_served()).ok_or(Skipped::Busy)?;
         let Some(pack) = &chunk.pack else {
             let scanned = self.peers.scan(chunk, member, 0..0, Waits::Nobody).await.map_err(|_| Skipped::Busy)?;
@@ -120,9 +127,12 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         };
         let (all, grown) = (index.data_blocks(), count(false));
         let dead = all.saturating_sub(count(true));
-        let has_grown = grown * MERGE_PART >= all.max(self.volume.options.min_pack_blocks);
+        let written: Vec<_> = live.iter().filter(|e| e.kind == BlockKind::Data && e.seq != Seq::ZERO).collect();
+        let extents = written.chunk_by(|a, b| b.block <= a.block + 1).count() as u32;
+        let has_grown =
+            (grown * MERGE_PART).max(extents * BLOCKS_PER_EXTENT) >= all.max(self.volume.options.min_pack_blocks);
         // What no view reads any more may be the part that is lost.
         let is_damaged = (0..pack.code.width()).filter(|number| pack.is_bad(*number)).count() > pack.code.parity.into();
-        Ok(has_grown || (dead > 0 && (dead * MERGE_PART >= all || is_damaged)))
+        Ok(has_grown || (dead > 0 && (dead * MERGE_PART >= all || is_damaged || frees_all)))
     }
 }

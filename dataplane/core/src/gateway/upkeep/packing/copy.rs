@@ -3,6 +3,7 @@
 //! Invariant: once the entries that were listed are copied, the pack has every write whose counter is below `covered`,
 //! unless a write from `covered` on has replaced it or no live view reads it.
 
+use super::spans::Spans;
 use super::{Packing, Skipped, YIELD};
 use crate::gateway::chunk::Chunk;
 use crate::gateway::cluster::Cluster;
@@ -16,6 +17,12 @@ use levee_proto::{BLOCK_SIZE, Seq, Version, View};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::rc::Rc;
+use std::time::Duration;
+
+/// All versions of so many blocks follow each other in the stream, so that a read finds them in one place.
+const GROUP_BLOCKS: u32 = 32;
+/// Guests' requests wait for about so much compression.
+const MAX_TURN: Duration = Duration::from_micros(250);
 
 /// A pack that is being written.
 pub(super) struct Job<'a> {
@@ -25,6 +32,9 @@ pub(super) struct Job<'a> {
     /// The counter of the chunk's first write that is not known to be in the pack.
     pub covered: u64,
     pub versions: BTreeSet<Version>,
+    /// Absent for late writes, which keep their versions.
+    pub spans: Option<Spans>,
+    pub yielded_at: Duration,
 }
 
 /// Of a list, the entries that some view reads.
@@ -70,21 +80,33 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         mut entries: Vec<BlockEntry>,
         is_paced: bool,
     ) -> Result<(), Skipped> {
-        entries.sort_unstable_by_key(|entry| (entry.version, entry.block));
-        let mut rest = &entries[..];
-        while let Some(first) = rest.first() {
+        entries.sort_unstable_by_key(|entry| entry.block);
+        let mut rest = &mut entries[..];
+        while !rest.is_empty() {
             let paced = if is_paced { Some(self.volume.pace.begin().await) } else { None };
-            let end = first.block + paced.as_ref().map_or(FRAME_BLOCKS, |step| step.blocks);
             let window;
-            (window, rest) = rest.split_at(rest.partition_point(|e| e.version == first.version && e.block < end));
-            let data = || window.iter().filter(|entry| entry.kind == BlockKind::Data);
-            let (packed, own): (Vec<BlockEntry>, Vec<BlockEntry>) = data().partition(|entry| entry.seq == Seq::ZERO);
-            let (own, packed) = (self.read_own(job.chunk, &own).await?, self.read_packed(job.chunk, &packed).await?);
-            self.append(job, window, own.as_ref(), packed.as_ref()).await?;
-            job.versions.insert(first.version);
+            (window, rest) =
+                rest.split_at_mut(window_len(rest, paced.as_ref().map_or(FRAME_BLOCKS, |step| step.blocks)));
+            window.sort_unstable_by_key(|entry| (entry.version, entry.block));
+            let mut reads = Vec::new();
+            for listed in window.chunk_by(|a, b| a.version == b.version) {
+                let data = listed.iter().filter(|entry| entry.kind == BlockKind::Data);
+                let (packed, own): (Vec<BlockEntry>, Vec<BlockEntry>) = data.partition(|entry| entry.seq == Seq::ZERO);
+                reads.push((
+                    listed,
+                    self.read_own(job.chunk, &own).await?,
+                    self.read_packed(job.chunk, &packed).await?,
+                ));
+            }
+            let mut blocks = Vec::new();
+            for (listed, own, packed) in &reads {
+                self.match_listed(job, listed, own.as_ref(), packed.as_ref(), &mut blocks)?;
+            }
+            self.append(job, blocks).await?;
             self.volume.versions.advance(1);
             if let Some(step) = paced {
-                step.end((data().count() * BLOCK_SIZE) as u64).await;
+                step.end((window.iter().filter(|entry| entry.kind == BlockKind::Data).count() * BLOCK_SIZE) as u64)
+                    .await;
             }
         }
         Ok(())
@@ -110,18 +132,20 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         Ok(Some(self.packs.read(self.packs.own(pack), &View::only(version), span, is_wanted).await?))
     }
 
-    async fn append<'a>(
+    /// Adds the `listed` entries of one version to `blocks`, with the data that was read.
+    fn match_listed<'a>(
         &self,
-        job: &mut Job<'_>,
-        window: &[BlockEntry],
+        job: &Job<'_>,
+        listed: &[BlockEntry],
         own: Option<&'a Blocks>,
         packed: Option<&'a Blocks>,
+        blocks: &mut Vec<(BlockEntry, &'a [u8])>,
     ) -> Result<(), Skipped> {
         let by_block = |(entry, data): (BlockEntry, &'a [u8])| (entry.block, (entry, data));
         let own: BTreeMap<_, _> = own.into_iter().flat_map(with_data).map(by_block).collect();
         let packed: BTreeMap<_, _> = packed.into_iter().flat_map(with_data).map(by_block).collect();
-        let (rewritten, mut blocks) = (Seq::new(self.volume.epoch(), job.covered), vec![]);
-        for listed in window {
+        let rewritten = Seq::new(self.volume.epoch(), job.covered);
+        for listed in listed {
             let is_packed = listed.seq == Seq::ZERO;
             match if is_packed { &packed } else { &own }.get(&listed.block) {
                 _ if listed.kind != BlockKind::Data => blocks.push((*listed, &[][..])),
@@ -133,7 +157,17 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
                 _ => return Err(Skipped::Busy),
             }
         }
-        let runs = blocks.chunk_by(|(a, _), (b, _)| a.block + 1 == b.block && a.kind == b.kind);
+        Ok(())
+    }
+
+    async fn append(&self, job: &mut Job<'_>, mut blocks: Vec<(BlockEntry, &[u8])>) -> Result<(), Skipped> {
+        for (entry, _) in &mut blocks {
+            entry.version = job.spans.as_ref().map_or(entry.version, |spans| spans.first_of(entry.version));
+            job.versions.insert(entry.version);
+        }
+        // If a snapshot was deleted since the listing, a block may have two entries in a span. The newer stays last.
+        blocks.sort_by_key(|(entry, _)| (entry.block / GROUP_BLOCKS, entry.version, entry.block));
+        let runs = blocks.chunk_by(|(a, _), (b, _)| (a.block + 1, a.version, a.kind) == (b.block, b.version, b.kind));
         for frame in runs.flat_map(|run| run.chunks(FRAME_BLOCKS as usize)) {
             self.append_frame(job, frame).await?;
         }
@@ -150,9 +184,10 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         job.writer.add_frame(first.block, first.version, &data.concat(), &crcs)?;
         match job.writer.take_stripe() {
             Some(stripe) => self.write_stripe(job.fragments, stripe).await?,
-            // Guests' requests wait for the compression of at most one frame.
+            None if self.volume.rt.now() < job.yielded_at + MAX_TURN => return Ok(()),
             None => self.volume.rt.sleep(YIELD).await,
         }
+        job.yielded_at = self.volume.rt.now();
         Ok(())
     }
 
@@ -161,6 +196,15 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         let written = join_all(cells.map(|(to, cell)| self.peers.write_fragment(to, stripe.block, cell))).await;
         Ok(written.into_iter().collect::<Result<(), _>>()?)
     }
+}
+
+/// How many of the entries one step copies: all versions of whole frames, about `most` in all, within `most` blocks.
+fn window_len(entries: &[BlockEntry], most: u32) -> usize {
+    let first = entries[0].block;
+    let by_count =
+        entries.get(most as usize).map_or(u32::MAX, |entry| entry.block - (entry.block - first) % FRAME_BLOCKS);
+    let end = by_count.clamp(first + 1, first + most.max(1));
+    entries.partition_point(|entry| entry.block < end)
 }
 
 /// The blocks from the first to the last of these entries, and their version.

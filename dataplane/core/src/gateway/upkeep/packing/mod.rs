@@ -7,8 +7,10 @@ mod build;
 mod choose;
 mod copy;
 mod heat;
+mod lost_index;
 mod rebuild;
 mod skipped;
+mod spans;
 mod swap;
 mod watch;
 

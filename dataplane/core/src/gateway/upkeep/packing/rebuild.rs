@@ -213,7 +213,7 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
 
     /// Writes and seals all of a fragment. Lost blocks are left out.
     async fn fill(&self, chunk: &Chunk, pack: &Pack, to: &FragmentInfo) -> Result<Filled, Skipped> {
-        let end = self.packs.index(self.packs.own(pack)).await?.header.layout().fragment_blocks();
+        let end = self.packs.index(self.packs.own(pack)).await?.header.fragment_blocks();
         let open = self.peers.open_fragment(chunk.index, (pack.id, pack.code), to).await?;
         let (mut from, mut filled) = (0, Filled::Completely);
         let is_old_gone = || self.packs.is_gone(self.packs.own(pack), to.number);

@@ -2,12 +2,13 @@
 
 use super::skipped::Skipped;
 use crate::gateway::chunk::Positions;
-use levee_proto::api::{ColdOrders, DEFAULT_COLD_AFTER_S};
+use levee_proto::api::{ColdOrders, DEFAULT_COLD_AFTER_S, PackCode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 const FIRST_RETRY: Duration = Duration::from_millis(500);
 const MAX_RETRY: Duration = Duration::from_secs(30);
+/// It doubles up to seven times, to about a day: an attempt may write most of a pack before it fails.
 const RETRY_AFTER_FAILURE: Duration = Duration::from_secs(600);
 /// A pass leaves a chunk alone after so many attempts.
 const ATTEMPTS_IN_PASS: u32 = 4;
@@ -40,6 +41,8 @@ pub struct Watch {
     deadline: Option<Duration>,
     /// The writes, and the number of the versions, with which there was nothing to gain.
     pub examined: Option<(u64, u64)>,
+    /// With this code, it does not fit into a pack while it has at least so many blocks of live data.
+    pub too_large: Option<(PackCode, usize)>,
     pub packing: Attempts,
     pub repair: Attempts,
     pub heat: Heat,
@@ -77,7 +80,8 @@ impl Attempts {
             Skipped::Refused(why) => self.problem = Some(why.clone()),
             Skipped::Failed(why) => {
                 self.problem = Some(why.clone());
-                (self.count, self.retry_at) = (self.count.max(ATTEMPTS_IN_PASS), now + RETRY_AFTER_FAILURE);
+                self.count = self.count.max(ATTEMPTS_IN_PASS);
+                self.retry_at = now + RETRY_AFTER_FAILURE * (1 << (self.count - ATTEMPTS_IN_PASS).min(7));
             }
         }
     }
