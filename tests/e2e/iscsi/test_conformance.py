@@ -40,7 +40,9 @@ def test_iscsi_conformance(site):
         done = subprocess.run(command, check=False, capture_output=True, text=True, timeout=1800, cwd=site.directory)
         summary = re.search(r"^ +tests +(\d+) +(\d+) +(\d+) +(\d+)", done.stdout, re.MULTILINE)
         assert summary, done.stdout[-4000:] + done.stderr[-4000:]
-        print(f"{family}: {summary[3]} of {summary[1]} tests passed")
+        # The suite counts a test that it skips as passed.
+        skipped = len({skip.split(": ")[0] for skip in reasons_for_skips(done.stdout)})
+        print(f"{family}: {int(summary[3]) - skipped} of {summary[1]} passed, {skipped} skipped wholly or in part")
         failures = [part for part in done.stdout.split("\n  Test: ") if "FAILED" in part]
         assert summary[1] == summary[3], "\n".join(failures)[-8000:]
         skips |= reasons_for_skips(done.stdout)
