@@ -38,7 +38,7 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
         let index = self.packs.index(self.packs.own(pack)).await.ok()?;
         let own = self.peers.list(chunk, member, Seq::ZERO).await.ok()?;
         let replicated = own.iter().filter(|entry| entry.kind == BlockKind::Data).count() as u64;
-        let coded = u64::from(index.header.layout().fragment_blocks()) * u64::from(pack.code.width());
+        let coded = u64::from(index.header.fragment_blocks()) * u64::from(pack.code.width());
         Some(Holding { tally: tally(&index.merged_with(own), views), replicated, coded })
     }
 }
