@@ -171,7 +171,10 @@ fn a_new_variant_requires_nothing_but_a_new_field_of_a_variant_does() {
     assert_eq!(complaints(&[variant("old", "x"), variant("new", "y")]), "");
     assert!(complaints(&[variant("old", "y")]).contains("json.old | requires y"));
     assert!(complaints(&[variant("new", "y")]).contains("json.old | exists"));
-    let inner = |tag: &str, field: &str| json!({ "properties": { "kind": { "enum": [tag] }, field: {} }, "required": ["kind", field] });
+    let inner = |tag: &str, field: &str| {
+        let properties = json!({ "kind": { "enum": [tag] }, field: {} });
+        json!({ "properties": properties, "required": ["kind", field] })
+    };
     let release = [(of(&[inner("old", "x")]), "1".to_string())];
     let complaints = |today: &[Value]| crate::compare::complaints("api", &release, &of(today), "").join("\n");
     assert_eq!(complaints(&[inner("old", "x"), inner("new", "y")]), "");

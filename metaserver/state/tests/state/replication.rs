@@ -2,8 +2,8 @@
 
 use crate::common::*;
 use levee_meta_state::{
-    AdoptVolumes, Allow, Attach, Command, Decider, DeleteGroup, DeleteVolume, Demote, DemotionCheck, Detach,
-    EnableFeature, EndJob, OnGroup, OnVolume, RecordFindings, Recover, Rejoin, Resync, Rollback, State, VerifyGroup,
+    AdoptVolumes, Allow, Command, Decider, DeleteGroup, DeleteVolume, Demote, DemotionCheck, Detach, EnableFeature,
+    EndJob, OnGroup, OnVolume, Operation, RecordFindings, Recover, Rejoin, Resync, Rollback, State, VerifyGroup,
 };
 use levee_proto::api::*;
 use uuid::Uuid;
@@ -356,10 +356,9 @@ fn half_an_adopted_volume_is_unusable_until_it_is_rolled_back() {
     site.state.apply(&on(AdoptVolumes(vec!["w".into()]))).unwrap();
     assert_eq!(site.state.apply(&on(PromoteGroup { force: true, content: None })).unwrap().volumes, ["v"]);
     site.state.check().unwrap();
-    let attach = Attach { name: "w".into(), node: None, alive: everyone(&site.state) };
-    assert_refused(site.state.apply(&attach), "is incomplete");
+    assert_refused(site.state.admit_request("w", Operation::Attach), "is incomplete");
     site.state.apply(&Rollback(SnapshotName::parse("w@unshipped-1").unwrap())).unwrap();
-    site.state.apply(&attach).unwrap();
+    site.state.admit_request("w", Operation::Attach).unwrap();
 }
 
 #[test]
