@@ -18,7 +18,7 @@ use tracing::debug;
 /// A pack is merged when its successor has this part of its size, or this part of it is dead.
 const MERGE_PART: u32 = 4;
 /// Or when its successor has one extent for so many of its blocks. Each extent costs a scan one more disk read.
-const BLOCKS_PER_EXTENT: u32 = 10;
+const BLOCKS_PER_EXTENT: u32 = 16;
 
 impl<R: Runtime, C: Cluster> Packing<R, C> {
     /// Packs the chunk if that is due. Returns whether a pack was attempted, and whether a pass is done with the chunk.
