@@ -17,7 +17,7 @@ const ADMIN_ONLY: &str = "accept_loss add_member create_join_token create_token 
     list_audit_records list_tokens recover_epochs remove_disk remove_member remove_node replace_member \
     revoke_certificates revoke_token take_security_step transfer_leadership update_limits update_placement \
     confirm_nodes forget_metadata_backup record_metadata_backup adopt_unknown_volume free_unknown_volume \
-    get_target_directory set_portal claim_for_target release_from_target set_reservations \
+    get_target_directory set_portal choose_target claim_for_target release_from_target set_reservations \
     back_up_metadata salvage_volume update_trash_policy post_capacity_limits post_placement";
 
 pub struct Secured {

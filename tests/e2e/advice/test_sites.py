@@ -35,6 +35,25 @@ def test_advice_two_primaries(sites):
     b.check_data("db")
 
 
+def test_advice_differing_standby(sites):
+    a, b, replicate = sites
+    b.fill("db", "--copies 1")
+    a.fill("db", "--copies 1")
+    replicate(a, "first")
+    a.levee("replication add first db")
+    b.follow("does not replicate volume db", "replication adopt", edit=lambda command: f"{command} --yes")
+    a.levee("replication sync first", "replication verify first")
+
+    # Only the replicator should use this socket.
+    socket = f"run/_{b.levee('volume show db')['id']}.sock"
+    b.shell(f"levee-bench --socket {socket} --rw randwrite --time 1")
+    assert a.attempt("replication verify first").returncode == 1
+    a.follow("has a standby of volume db that differs", "replication resync")
+    a.levee("replication sync first", "replication verify first", "replication demote first")
+    b.levee("replication promote first")
+    b.check_data("db", a.directory / "db")
+
+
 def test_advice_suspended_groups(sites):
     """Site A is recovered. As primary and as standby, it keeps one group and gives up another."""
     a, b, replicate = sites
