@@ -18,6 +18,8 @@ from framework.sites import joined
 DAEMONS = ["meta-1", "node-1"]
 # For the allocator's pages, and the Raft log between two snapshots.
 MEMORY_SLACK_KIB = 16 << 10
+# An operator's command is logged as a request and as an audit record.
+SYNC_LOG_BYTES = 320
 
 
 def series(site):
@@ -71,5 +73,5 @@ def test_cycles(cluster, reserve_ports):
         # Only the operator's commands are recorded.
         assert late["audit records"] - early["audit records"] == syncs
         assert late["series"] == early["series"]
-        assert late["log bytes"] - early["log bytes"] <= 250 * syncs + 10 * later
+        assert late["log bytes"] - early["log bytes"] <= SYNC_LOG_BYTES * syncs + 10 * later
         assert all(now <= then + MEMORY_SLACK_KIB for then, now in zip(early["memory"], late["memory"], strict=True))
