@@ -19,7 +19,7 @@ fn a_switch_to_the_second_site_keeps_every_write() {
 
 #[test]
 fn a_volume_moves_to_another_cluster() {
-    with_sites(|sites| Fleet::begin(sites, 1).unwrap().move_detached().unwrap());
+    with_sites(|sites| Fleet::begin(sites, 1).unwrap().move_with_settings().unwrap());
 }
 
 #[test]

@@ -14,7 +14,11 @@ use anyhow::{Context, Result, ensure};
 
 impl Repository {
     pub(crate) async fn clean_full(&self, options: CleanOptions) -> Result<Cleaned> {
-        let mut catalog = self.check_others(None, true).await?;
+        let unlocked_catalog = async || match mutant!("a full store is cleaned beside a backup") {
+            true => self.catalog().await,
+            false => self.check_others(None, true).await,
+        };
+        let mut catalog = unlocked_catalog().await?;
         let (first, Inventory { mut backups, unreadable }) = (catalog.next, self.inventory_by(&catalog).await?);
         // A missing backup counts as deleted, because a deletion cannot be recorded here.
         if let Some(backup) = unreadable.into_iter().find(|backup| !backup.is_missing) {
@@ -23,11 +27,12 @@ impl Repository {
         if backups.is_empty() && !options.allow_empty {
             return Ok(Cleaned { skipped: true, ..Cleaned::default() });
         }
-        backups.extend(self.restores(None, &mut catalog).await?.running);
+        let restores = self.restores(None, &mut catalog).await?.running;
+        backups.extend(restores.into_iter().filter(|_| !mutant!("a full store is cleaned beside a restore")));
         let unreferenced = self.unreferenced(&self.referenced(&backups).await?).await?;
         let (paths, mut cleaned) = (Vec::from_iter(unreferenced.keys().cloned()), Cleaned::default());
         let check_unused = async || {
-            ensure!(self.check_others(None, true).await?.next == first, "the repository was changed: try again");
+            ensure!(unlocked_catalog().await?.next == first, "the repository was changed: try again");
             Ok(())
         };
         for batch in paths.chunks(DELETE_BATCH) {

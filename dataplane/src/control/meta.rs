@@ -241,7 +241,7 @@ impl MetaClient {
     ) -> Result<ChunkPage> {
         let after = after.map(|index| format!("after={index}"));
         let epoch = epoch.map(|epoch| format!("epoch={epoch}"));
-        let query: Vec<String> = after.into_iter().chain(epoch).collect();
+        let query: Vec<String> = after.into_iter().chain(epoch).chain(["rows=true".into()]).collect();
         self.get(&format!("/v1/maps/{volume}?{}", query.join("&"))).await
     }
 

@@ -6,14 +6,15 @@ use crate::app::App;
 use crate::error::Error;
 use crate::leader::data_keys;
 use axum::extract::{FromRequest, FromRequestParts, Request};
+use axum::response::{IntoResponse, Response};
 use levee_leader::Moment;
 use levee_leader::observed::free_space;
 use levee_leader::observed::reports::{Demand, Observed};
 use levee_meta_state::{CALLERS, Change, Command, OnVolume, Placing, State, lacks_room};
 use levee_proto::api::*;
 use levee_proto::{Epoch, NodeId, VolumeId};
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize, Serializer};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use utoipa::IntoParams;
@@ -206,20 +207,45 @@ pub struct MapQuery {
     after: Option<u64>,
     /// Of a gateway that asks for its own volume's map: refused when another has opened the volume since.
     epoch: Option<u32>,
+    /// Send a chunk that has only copies as `[index, chunk, config, [[replica, node, disk], ...]]`.
+    rows: Option<bool>,
+}
+
+/// A [`ChunkPage`] without most field names, which cost more time than the values. Serde reads it as one.
+#[derive(Serialize)]
+struct RowPage<'a> {
+    chunks: Vec<Row<'a>>,
+    more: bool,
+}
+
+struct Row<'a>(&'a ChunkInfo);
+
+impl Serialize for Row<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let ChunkInfo { index, chunk, config, replicas, pack, retired } = self.0;
+        if pack.is_some() || !retired.is_empty() {
+            return self.0.serialize(serializer);
+        }
+        let places: Vec<_> =
+            replicas.iter().map(|ReplicaPlace { replica, node, disk }| (replica, node, disk)).collect();
+        (index, chunk, config, places).serialize(serializer)
+    }
 }
 
 /// Get a page of a volume's chunk map
 #[utoipa::path(get, path = "/v1/maps/{volume}", operation_id = "get_map",
     params(("volume" = VolumeId, Path, description = "The volume's id"), MapQuery),
     responses((status = 200, body = ChunkPage)))]
-pub async fn map(
-    call: Call,
-    Path(volume): Path<VolumeId>,
-    Query(query): Query<MapQuery>,
-) -> Result<Answer<ChunkPage>, Error> {
+pub async fn map(call: Call, Path(volume): Path<VolumeId>, Query(query): Query<MapQuery>) -> Result<Response, Error> {
     call.check_own(|state, own| state.needs_map(own, volume)).await?;
     let after = query.after.map(|index| u32::try_from(index).unwrap_or(u32::MAX));
-    Ok(Answer(call.read_current(|state| state.map_page(volume, query.epoch.map(Epoch), after)).await??))
+    let page = call.read_current(|state| state.map_page(volume, query.epoch.map(Epoch), after)).await??;
+    Ok(match query.rows {
+        Some(true) => {
+            Answer(RowPage { chunks: page.chunks.iter().map(Row).collect(), more: page.more }).into_response()
+        }
+        _ => Answer(page).into_response(),
+    })
 }
 
 /// Report that a volume no longer writes at the version that a snapshot group freezes

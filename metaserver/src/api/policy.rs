@@ -1,6 +1,7 @@
 //! What the middleware needs to know about a route. [`super::routes`] declares it for each one.
 
 use super::middleware::access::Need;
+use super::routes;
 use axum::extract::{MatchedPath, Request, State};
 use axum::http::Method;
 use axum::middleware::Next;
@@ -51,6 +52,8 @@ pub enum Traffic {
     Ordinary,
     /// Steps of a service, which would displace all other records. Only denials are in the audit log.
     Steps,
+    /// Steps that recur in each cycle of replication. Moreover, only failures are in the request log.
+    Routine,
     /// It is repeated every few seconds. Only failures and real changes are in the audit log.
     Renewals,
     /// Heartbeats and probes, which are neither limited nor logged.
@@ -91,11 +94,7 @@ impl Policies {
             |caller| Policy { caller, scope: Rule::Closed, served_by: ServedBy::AnyMember, traffic: Traffic::Ordinary };
         match self.get(method, route) {
             _ if path.starts_with("/raft/") => closed(Need::Member),
-            Some(policy) if route == RELAY && method == Method::POST && path.split('/').nth(6) == Some("volumes") => {
-                // A difference only reads, and a replicator requests one for each volume in each cycle.
-                let traffic = if path.split('/').nth(8) == Some("diff") { Traffic::Steps } else { policy.traffic };
-                Policy { caller: Need::User(Role::Operator), traffic, ..policy }
-            }
+            _ if route == RELAY && method == Method::POST => routes::relayed_change(path),
             Some(policy) => policy,
             None if method == Method::GET => closed(Need::User(Role::Viewer)),
             None => closed(Need::User(Role::Admin)),

@@ -5,7 +5,7 @@ use super::middleware::access::Need::{Applicant, Node, Nothing, User, UserOrNode
 use super::middleware::audit;
 use super::policy::Rule::{Closed, Names, OwnProject, Reduced, Reserved};
 use super::policy::ServedBy::{AnyMember, Leader};
-use super::policy::Traffic::{Ordinary, Polls, Renewals, Steps};
+use super::policy::Traffic::{Ordinary, Polls, Renewals, Routine, Steps};
 use super::policy::{Policies, Policy, RELAY};
 use super::registry::Registry;
 use super::{
@@ -180,7 +180,7 @@ fn of_replication(registry: &mut Registry) {
         replication::adopt      User(Operator), Closed, Leader, Ordinary;
         replication::test       User(Operator), Closed, Leader, Ordinary;
         replicator::work        User(Viewer),   Closed, Leader, Ordinary;
-        replicator::step        User(Operator), Closed, Leader, Steps;
+        replicator::step        User(Operator), Closed, Leader, Routine;
         replicator::certificate User(Operator), Closed, Leader, Steps;
     }
 }
@@ -252,17 +252,17 @@ fn of_daemons(registry: &mut Registry) {
         certificates::roster      Node,      Closed, AnyMember, Ordinary;
         certificates::grants      Node,      Closed, AnyMember, Ordinary;
         gateways::change_pack     Node,      Closed, Leader,    Ordinary;
-        gateways::open            Node,      Closed, Leader,    Ordinary;
+        gateways::open            Node,      Closed, Leader,    Routine;
         gateways::allocate        Node,      Closed, Leader,    Ordinary;
         gateways::change_replicas Node,      Closed, Leader,    Ordinary;
         gateways::moved           Node,      Closed, Leader,    Ordinary;
-        gateways::sealed          Node,      Closed, Leader,    Ordinary;
-        gateways::pruned          Node,      Closed, Leader,    Ordinary;
+        gateways::sealed          Node,      Closed, Leader,    Routine;
+        gateways::pruned          Node,      Closed, Leader,    Routine;
         gateways::flattened       Node,      Closed, Leader,    Ordinary;
         gateways::show            Node,      Closed, AnyMember, Ordinary;
         gateways::parent          Node,      Closed, AnyMember, Ordinary;
         gateways::map             Node,      Closed, AnyMember, Ordinary;
-        migration::claim          Node,      Closed, Leader,    Ordinary;
+        migration::claim          Node,      Closed, Leader,    Routine;
         nodes::rejoin             Node,      Closed, Leader,    Ordinary;
         nodes::register           Node,      Closed, Leader,    Ordinary;
         nodes::heartbeat          Node,      Closed, Leader,    Polls;
@@ -287,11 +287,19 @@ pub fn undocumented(document: Arc<Value>, policies: &mut Policies) -> Router<Arc
         ("/livez", get(cluster::live), Nothing, Reduced, Polls),
     ];
     let mut router = Router::new().route(RELAY, post(relay::relay)).route(audit::RECORD, post(audit::accept));
-    let relayed_change = Policy { caller: User(Admin), scope: Reduced, served_by: AnyMember, traffic: Ordinary };
-    policies.insert(Method::POST, RELAY, relayed_change);
     for (path, handler, caller, scope, traffic) in reads {
         policies.insert(Method::GET, path, Policy { caller, scope, served_by: AnyMember, traffic });
         router = router.route(path, handler);
     }
     router
+}
+
+/// The policy of a POST below [`RELAY`] depends on the storage daemon's route.
+pub fn relayed_change(path: &str) -> Policy {
+    let (role, traffic) = match path.split('/').skip(5).collect::<Vec<_>>()[..] {
+        [_, "volumes", _, "diff"] => (Operator, Routine),
+        [_, "volumes", ..] => (Operator, Ordinary),
+        _ => (Admin, Ordinary),
+    };
+    Policy { caller: User(role), scope: Reduced, served_by: AnyMember, traffic }
 }

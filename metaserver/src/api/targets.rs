@@ -87,10 +87,9 @@ pub async fn choose(
     Path(name): Path<String>,
     Body(request): Body<TargetChoice>,
 ) -> Result<Answer<TargetChoice>, Error> {
-    call.barrier.pass().await?;
     let ids =
-        call.replicated.read(|state| Ok::<_, Problem>((state.volume_named(&name)?.id, state.node_id(&request.node)?)));
-    let (volume, proposed) = ids?;
+        call.read_current(|state| Ok::<_, Problem>((state.volume_named(&name)?.id, state.node_id(&request.node)?)));
+    let (volume, proposed) = ids.await??;
     let chosen = call.observed(|observed, now| observed.target_choices.choose(volume, proposed, now));
     Ok(Answer(TargetChoice { node: with_view(&call, |view| view.name(chosen)) }))
 }

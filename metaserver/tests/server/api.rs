@@ -336,6 +336,9 @@ async fn a_map_is_told_from_an_index_on_and_to_the_newest_gateway() {
     let chunks = c.allocate("v", opened.epoch, vec![0, 1, 2, 3]).await.unwrap().chunks;
     let map = async |query: &str| c.get::<ChunkPage>(&format!("/v1/maps/{id}{query}")).await;
     assert_eq!(map("").await.unwrap(), ChunkPage { chunks: chunks.clone(), more: false });
+    assert_eq!(map("?rows=true").await.unwrap(), map("").await.unwrap());
+    let rows: serde_json::Value = c.get(&format!("/v1/maps/{id}?rows=true")).await.unwrap();
+    assert_eq!(rows["chunks"][3][0], 3);
     assert_eq!(map("?after=1&epoch=1").await.unwrap().chunks, chunks[2..]);
     assert_eq!(map("?after=99999999999").await.unwrap(), ChunkPage::default());
     assert_eq!(map("?epoch=2").await.unwrap_err().kind, ProblemKind::Fenced);

@@ -21,7 +21,7 @@ async fn any_member_takes_any_request() {
     let clients: Vec<Client> = (0..3).map(|i| group.client(i)).collect();
     let info: ClusterInfo = clients[0].get("/v1/cluster").await.unwrap();
     assert_eq!(info.members.iter().map(|m| m.id).collect::<Vec<_>>(), [1, 2, 3]);
-    clients[0].register_in_the_end().await;
+    clients[0].register(1, 11).await;
     for (i, c) in clients.iter().enumerate() {
         c.create_in_the_end(&format!("v{i}"), 1).await;
         for other in &clients {
@@ -44,7 +44,7 @@ async fn the_group_outlives_its_leader_and_takes_it_back() {
     let first = leader(&group.client(0)).await;
     let survivors: Vec<usize> = (0..3).filter(|i| *i != first).collect();
     let c = group.client(first);
-    c.register_in_the_end().await;
+    c.register(1, 11).await;
     c.create_in_the_end("before", 1).await;
 
     group.members[first].kill();
@@ -74,13 +74,13 @@ async fn the_group_outlives_its_leader_and_takes_it_back() {
 async fn a_group_that_was_killed_comes_back_whole() {
     let mut group = Group::start(3, &["--snapshot-every", "10"]).await;
     let c = group.client(0);
-    let node = c.register_in_the_end().await;
+    let node = c.register(1, 11).await;
     for i in 0..25 {
         group.client(i % 3).create_in_the_end(&format!("v{i:02}"), 1).await;
     }
     group.restart().await;
     let c = group.client(2);
-    let again = c.register_in_the_end().await;
+    let again = c.register(1, 11).await;
     assert_eq!(again, node);
     let page = patiently("listing", async || c.get::<Page<VolumeInfo>>("/v1/volumes").await.ok()).await;
     assert_eq!(page.items.len(), 25);
@@ -91,7 +91,7 @@ async fn a_group_that_was_killed_comes_back_whole() {
 async fn the_first_read_after_all_members_restart_is_not_stale() {
     let mut group = Group::start(3, &["--snapshot-every", "10"]).await;
     let c = group.client(0);
-    c.register_in_the_end().await;
+    c.register(1, 11).await;
     for round in 1..=3 {
         // A snapshot has the first entry of the term, and the log has newer volumes.
         for i in 0..13 {
@@ -128,7 +128,7 @@ async fn without_a_majority_nothing_is_promised() {
 async fn five_members_bear_the_loss_of_two_leaders() {
     let mut group = Group::start(5, &["--snapshot-every", "10"]).await;
     let c = group.client(0);
-    c.register_in_the_end().await;
+    c.register(1, 11).await;
     let mut there: Vec<usize> = (0..5).collect();
     for round in 0..2 {
         let c = group.client(there[0]);

@@ -103,7 +103,7 @@ fn nonsense() -> Vec<(&'static str, &'static str, Vec<u8>)> {
 async fn messages_that_make_no_sense_end_nobody_and_are_not_kept() {
     let mut group = Group::start(3, &[]).await;
     let c = group.client(0);
-    c.register_in_the_end().await;
+    c.register(1, 11).await;
     c.create_in_the_end("before", 1).await;
     for to in 0..3 {
         // One that lags has nothing yet that could be contradicted.

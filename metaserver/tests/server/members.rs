@@ -37,7 +37,7 @@ async fn pinned(group: &Group) {
 async fn a_new_member_is_taken_in_and_an_old_one_leaves() {
     let mut group = Group::start(3, &["--snapshot-every", "10"]).await;
     let c = group.client(0);
-    c.register_in_the_end().await;
+    c.register(1, 11).await;
     for i in 0..30 {
         c.create_in_the_end(&format!("v{i:02}"), 1).await;
     }
@@ -82,7 +82,7 @@ async fn a_new_member_is_taken_in_and_an_old_one_leaves() {
 async fn a_folder_of_a_member_that_was_removed_is_of_no_use_any_more() {
     let mut group = Group::start(3, &[]).await;
     let c = group.client(0);
-    c.register_in_the_end().await;
+    c.register(1, 11).await;
     let leaving = usize::try_from(voters(&c, &[1, 2, 3]).await.leader).unwrap();
     let c = group.client(leaving % 3);
     let left = insist("leaving", async || c.delete_for::<Members>(&format!("/v1/members/{leaving}")).await).await;
@@ -97,7 +97,7 @@ async fn a_folder_of_a_member_that_was_removed_is_of_no_use_any_more() {
 async fn a_member_that_lost_its_folder_counts_for_nothing_until_it_is_replaced() {
     let mut group = Group::start(3, &["--snapshot-every", "10"]).await;
     let c = group.client(0);
-    c.register_in_the_end().await;
+    c.register(1, 11).await;
     pinned(&group).await;
     // Each in turn, so that the leader is among them, and the one that sets a new group up.
     for lost in 0..3 {
@@ -130,7 +130,7 @@ async fn a_member_that_lost_its_folder_counts_for_nothing_until_it_is_replaced()
 async fn an_empty_member_does_not_bring_a_minority_to_a_majority() {
     let mut group = Group::start(3, &[]).await;
     let c = group.client(0);
-    c.register_in_the_end().await;
+    c.register(1, 11).await;
     pinned(&group).await;
     let leader = usize::try_from(members(&c).await.leader).unwrap() - 1;
     let (lost, gone) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -151,7 +151,7 @@ async fn an_empty_member_does_not_bring_a_minority_to_a_majority() {
 async fn a_member_that_moved_is_found() {
     let mut group = Group::start(3, &[]).await;
     let c = group.client(0);
-    c.register_in_the_end().await;
+    c.register(1, 11).await;
     pinned(&group).await;
     // A follower, then the leader, whose successor is that follower.
     let leader = members(&c).await.leader as usize - 1;
@@ -185,7 +185,7 @@ async fn a_member_that_moved_is_found() {
 async fn any_member_reads_what_was_answered_anywhere() {
     let group = Group::start(3, &[]).await;
     let clients: Vec<Client> = (0..3).map(|i| group.client(i)).collect();
-    clients[0].register_in_the_end().await;
+    clients[0].register(1, 11).await;
     for i in 0..60 {
         let name = format!("v{i}");
         clients[i % 3].create_in_the_end(&name, 1).await;
@@ -201,7 +201,7 @@ async fn any_member_reads_what_was_answered_anywhere() {
 async fn a_leader_that_was_stopped_shows_nothing_old() {
     let group = Group::start(3, &[]).await;
     let c = group.client(0);
-    c.register_in_the_end().await;
+    c.register(1, 11).await;
     for round in 0..3 {
         let old = usize::try_from(members(&group.client(round)).await.leader).unwrap() - 1;
         group.members[old].signal(Signal::SIGSTOP);

@@ -26,7 +26,7 @@ async fn sent(request: RequestBuilder) -> (u16, Value) {
 async fn requests_have_ids_that_are_answered_and_logged_by_all() {
     let group = Group::start(3, &PATIENT).await;
     let clients: Vec<Client> = (0..3).map(|i| group.client(i)).collect();
-    clients[0].register_in_the_end().await;
+    clients[0].register(1, 11).await;
     for (i, c) in clients.iter().enumerate() {
         let id = format!("from-test_{i}");
         let response = create(c, &format!("v{i}"), 4096).header(REQUEST_ID_HEADER, &id).send().await.unwrap();
@@ -68,7 +68,7 @@ async fn a_key_answers_what_was_answered() {
 async fn keys_outlive_the_leader_and_restarts() {
     let mut group = Group::start(3, &["--snapshot-every", "5", "--down-after", "3600"]).await;
     let c = group.client(0);
-    c.register_in_the_end().await;
+    c.register(1, 11).await;
     let attempt = |c: Client, key: &'static str| async move {
         patiently("a request with a key", async || {
             let answer = create(&c, key, 4096).header(IDEMPOTENCY_HEADER, key).send().await.ok()?;

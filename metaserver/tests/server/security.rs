@@ -31,7 +31,8 @@ impl Secured {
     pub async fn start() -> Secured {
         let founder = Founder::new().unwrap();
         let group = Group::start_with(3, &PATIENT, Some(&founder)).await;
-        let leader = group.client(0).get::<Members>("/v1/members").await.unwrap().leader;
+        let members = async || group.client(0).get::<Members>("/v1/members").await.ok();
+        let leader = patiently("electing a leader", members).await.leader;
         Secured { founder, admin: group.client(leader as usize % 3), _group: group }
     }
 

@@ -12,11 +12,13 @@ import statistics
 import struct
 import subprocess
 import time
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, suppress
 from http.client import HTTPSConnection
 
 import pytest
+from framework import targets
 from framework.paths import BIN
 from framework.wait import wait_until
 from iscsi.initiator import (
@@ -169,6 +171,25 @@ def test_iscsi_outages(site):
         assert first.process.wait() == 0
     shown = site.show()["iscsi"]
     assert not shown["served"] and first.portal not in shown["portals"]
+
+
+def test_iscsi_burst(cluster, reserve_ports):
+    """First logins that arrive at once leave room for each volume's other paths."""
+    started, port = cluster("--nodes", "3", "--disk-size", "4G"), reserve_ports()
+    names = [f"v{number}" for number in range(6)]
+    for name in names:
+        started.levee("volume", "create", name, "--size", "16M")
+    logins = [started.levee("volume", "allow", name, "iqn.2026-01.test:a") for name in names]
+    portals = [f"127.0.0.1:{port + offset}" for offset in range(3)]
+    with targets.running(started, portals, "--max-connections", "12") as running, ExitStack() as stack:
+        wait_until("all portals", lambda: len(started.levee("volume", "show", "v0")["iscsi"]["portals"]) == 3)
+        # Longer than a target takes to learn of the others.
+        time.sleep(2)
+        with ThreadPoolExecutor(len(logins)) as pool:
+            sessions = list(pool.map(lambda login: connect(login, running[0]), logins))
+        for session in sessions:
+            stack.callback(session.close)
+        assert max(Counter(session.portal for session in sessions).values()) <= 12 // len(portals)
 
 
 def test_iscsi_dead_daemon(site):

@@ -56,7 +56,8 @@ def test_cycles(cluster, reserve_ports):
         footprints, seen = [], [set(), set()]
         with nbd.connected(path, "v") as disk:
             for cycle in range(1, cycles + 1):
-                disk.write(cycle % 1024 * 4096, os.urandom(4096))
+                # In one chunk, because each busy chunk has a series.
+                disk.write(cycle % 16 * 4096, os.urandom(4096))
                 with ThreadPoolExecutor(1) as pool:
                     synced = pool.submit(sites[0].levee, "replication", "sync", "db")
                     # Series that exist only during a cycle count too.

@@ -6,6 +6,7 @@
 use crate::capability::Kind;
 use anyhow::{Context, Result};
 use levee_file::if_exists;
+use levee_host::tenure::Recorded;
 use levee_mount::table;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -20,7 +21,7 @@ const FORMAT: u32 = 2;
 /// An attachment to this host.
 #[derive(Serialize, Deserialize)]
 pub struct Attached {
-    pub tenure: u64,
+    pub tenure: Recorded,
     pub socket: PathBuf,
     /// Present if this host logs in to the volume instead. It then has no socket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -49,7 +50,7 @@ impl Record {
 
     /// Whether the volume is still staged with this attachment. It looks at no mount, which might hang.
     pub fn is_current(&self) -> Result<bool> {
-        Ok(Record::read(&file(&self.volume))?.is_some_and(|now| now.attached.tenure == self.attached.tenure))
+        Ok(Record::read(&file(&self.volume))?.is_some_and(|now| self.attached.tenure.lasts_until(now.attached.tenure)))
     }
 
     /// All that can be read.
@@ -93,7 +94,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a.json");
         fs::write(&path, released).unwrap();
-        assert_eq!(Record::read(&path).unwrap().unwrap().attached.tenure, 5);
+        assert_eq!(Record::read(&path).unwrap().unwrap().attached.tenure.0, 5);
         fs::write(&path, released.replacen('{', r#"{"format":3,"#, 1)).unwrap();
         let message = Record::read(&path).err().unwrap().to_string();
         assert!(message.contains("a.json was written by a newer Levee"), "{message}");

@@ -7,6 +7,7 @@ use crate::attachment;
 use crate::limits::{FOLLOW_LOOK, FOLLOW_PATIENCE, FOLLOW_REST, RECONNECT_LEASE};
 use crate::log::ProblemLog;
 use crate::nodes::{host_of, is_here, node};
+use crate::served::socket_of;
 use crate::session::VolumeSession;
 use crate::tenure::{Loss, Standing, is_superseded};
 use anyhow::{Context, Result, bail, ensure};
@@ -15,9 +16,7 @@ use levee_api_client::{ClientError, MetaClient};
 use levee_export::nbd::Peers;
 use levee_export::{Disk, Identity, Link, Route};
 use levee_proto::NodeId;
-use levee_proto::api::{
-    Attachment, FrontEndId, NodeInfo, NodeState, ProblemKind, ResumeVolume, ServeState, VolumeInfo,
-};
+use levee_proto::api::{Attachment, FrontEndId, NodeInfo, NodeState, ProblemKind, ResumeVolume, VolumeInfo};
 use std::time::Instant;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
@@ -230,8 +229,4 @@ pub async fn connect_pinned(meta: &MetaClient, name: &str, attachment: &str, rea
         return Err(error);
     }
     Ok(disk)
-}
-
-pub fn socket_of(attachment: &Attachment) -> Option<&str> {
-    attachment.report.as_ref().filter(|report| report.state == ServeState::Serving)?.socket.as_deref()
 }

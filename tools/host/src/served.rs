@@ -104,6 +104,12 @@ pub async fn wait_until(
     }
 }
 
+/// The attachment's socket, once it takes requests. The takeover may still run.
+pub fn socket_of(attachment: &Attachment) -> Option<&str> {
+    let report = attachment.report.as_ref()?;
+    report.socket.as_deref().filter(|_| matches!(report.state, ServeState::Opening | ServeState::Serving))
+}
+
 enum Readiness {
     Served(Served),
     Waiting(String),
@@ -117,7 +123,7 @@ fn look(volume: &VolumeInfo, attachment: &Attachment, stage: Stage, unserved: Un
     };
     let detail = report.detail.as_deref();
     let do_all_wait = report.healthy_chunks == 0 && report.waiting_chunks >= report.degraded_chunks.max(1);
-    let is_enough = stage == Stage::Listening && report.state == ServeState::Opening && report.socket.is_some();
+    let is_enough = stage == Stage::Listening && socket_of(attachment).is_some();
     Ok(match (if is_enough { ServeState::Serving } else { report.state }, &report.socket) {
         (ServeState::Serving, _) if do_all_wait && stage == Stage::Usable => {
             Readiness::Waiting(detail.unwrap_or("all of its chunks wait for copies").into())

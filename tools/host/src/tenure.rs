@@ -2,6 +2,7 @@
 
 use crate::attachment;
 use levee_proto::api::{Attachment, FrontEndId, VolumeInfo};
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 /// What ends a user's hold.
@@ -93,6 +94,19 @@ pub fn holders(volume: &VolumeInfo) -> Vec<(&str, u64)> {
     }
 }
 
-pub fn is_held(volume: &VolumeInfo, tenure: u64) -> bool {
-    holders(volume).iter().any(|(_, held)| *held == tenure)
+/// A tenure in a host's files, which says whom a device or a mount was set up for. Only this module compares them.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Recorded(pub u64);
+
+impl Recorded {
+    /// Whether the volume is still published with it.
+    pub fn is_held(self, volume: &VolumeInfo) -> bool {
+        holders(volume).iter().any(|(_, held)| *held == self.0)
+    }
+
+    /// Whether what was set up for it may serve `later`. Otherwise another host may have written in between.
+    pub fn lasts_until(self, later: Recorded) -> bool {
+        self.0 == later.0
+    }
 }

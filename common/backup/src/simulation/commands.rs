@@ -108,6 +108,7 @@ impl Run {
 
     pub async fn clean(&self, allow_empty: bool) -> Result<()> {
         let grace = Duration::from_millis(self.world.state().grace_ms);
+        let _running = self.model().clean_ups.clone();
         self.client(false).0.clean(CleanOptions { grace, allow_empty, allow_missing: false }).await.map(drop)
     }
 

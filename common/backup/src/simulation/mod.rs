@@ -1,11 +1,13 @@
 //! Backups, deletions, retention, clean-ups, verifications and restores at the same time, on a store with faults.
 //!
-//! The store fails requests, loses responses and writes, skips and delays listings, damages files and fills up.
-//! Commands are killed and suspended, and one clock jumps. A backup that was reported as complete must be restorable
-//! unless damage has hit it, and `verify` must name exactly those that are not. `SEEDS` and `FROM` choose the seeds.
+//! The store fails requests, loses responses and writes, skips and delays listings, damages files, fills up, and
+//! rejects all writes. Commands are killed and suspended, and one clock jumps. A backup that was reported as complete
+//! must be restorable unless damage has hit it, and `verify` must name exactly those that are not. `SEEDS` and `FROM`
+//! choose the seeds.
 //!
 //! Not simulated: two wrong clocks, a store without conditional writes, a catalog that is damaged while listings are
-//! wrong, and a process that is suspended between checking its lock and its next request.
+//! wrong, a process that is suspended between checking its lock and its next request, and a store that accepts writes
+//! again during a clean-up without a lock.
 
 mod commands;
 mod model;
@@ -16,6 +18,7 @@ use levee_probe::set_mutant;
 use levee_test_support::progress::ProgressFile;
 use model::Run;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use world::{CLOCKS, DAY, Faults, HOUR, World};
 
 const ROUNDS: usize = 14;
@@ -23,9 +26,11 @@ const ROUNDS: usize = 14;
 const SAVE_INTERVAL: u64 = 100;
 
 /// Each switches off one rule.
-const MUTANTS: [&str; 16] = [
+const MUTANTS: [&str; 18] = [
     "a backup outlives its lock",
     "a deleted backup may be a base",
+    "a full store is cleaned beside a backup",
+    "a full store is cleaned beside a restore",
     "a restore may begin after the deletion",
     "an entry below the checkpoint counts",
     "checksums of files are ignored",
@@ -91,6 +96,20 @@ impl Run {
         *model.successes.entry(kind).or_default() += u64::from(is_done);
     }
 
+    /// Other commands are under way when the quota runs out, and may go on afterwards.
+    async fn exceed_quota(&self) {
+        (self.model().has_been_full, self.world.state().is_over_quota) = (true, true);
+        if let Some(victim) = self.any_complete().filter(|_| self.world.below(2) == 0) {
+            let _ = self.delete(&victim.backup.name).await;
+        }
+        let is_done = self.clean(true).await.is_ok();
+        *self.model().successes.entry("clean over quota").or_default() += u64::from(is_done);
+        while Arc::strong_count(&self.model().clean_ups) > 1 {
+            self.world.sleep(1000).await;
+        }
+        self.world.state().is_over_quota = false;
+    }
+
     /// Moves the one clock that is unreliable.
     fn jump(&self, clock: usize) {
         let offset = self.world.pick(&[0, 0, 1, -1, 40, -40, 4000]) * DAY as i64;
@@ -135,6 +154,9 @@ impl Run {
         world.sleep(world.below(3000)).await;
         if world.below(3) == 0 {
             self.jump(wrong_clock);
+        }
+        if world.below(8) == 0 {
+            self.exceed_quota().await;
         }
         if world.below(3) == 0 {
             // These meet the backups that are suspended.

@@ -53,6 +53,8 @@ pub struct Model {
     /// Backups whose deletion has begun, but not succeeded.
     pub unsure: BTreeSet<String>,
     pub has_been_full: bool,
+    /// Each running clean-up holds a clone.
+    pub clean_ups: Arc<()>,
     pub faults: Faults,
     /// How many commands have succeeded, by name.
     pub successes: BTreeMap<&'static str, u64>,

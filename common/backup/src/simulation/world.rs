@@ -2,7 +2,7 @@
 
 use crate::host::Host;
 use crate::process::Process;
-use crate::store::{Call, Entry, Extent, Stat, Store};
+use crate::store::{Call, Entry, Extent, Rejected, Stat, Store};
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,6 +48,8 @@ pub struct State {
     pub offsets: [i64; CLOCKS],
     pub faults: Faults,
     pub capacity: Option<usize>,
+    /// It rejects every write.
+    pub is_over_quota: bool,
     pub files: BTreeMap<String, File>,
     /// When each file was last deleted, and first written.
     deleted_ms: BTreeMap<String, u64>,
@@ -81,6 +83,7 @@ impl State {
     }
 
     fn write(&mut self, path: &str, bytes: Bytes) -> Result<()> {
+        ensure!(!self.is_over_quota, Rejected("the quota is used up".into()));
         ensure!(self.capacity.is_none_or(|capacity| self.used() + bytes.len() <= capacity), "the store is full");
         if (path.starts_with("data/") || path.starts_with("maps/")) && self.chance(self.faults.lost_write) {
             return Ok(());
@@ -96,7 +99,7 @@ impl State {
     fn delete(&mut self, path: &str) {
         // A clean-up takes the store's time from its lock, which may be some minutes old.
         let age = self.first_written_ms.get(path).map_or(u64::MAX, |written| self.now_ms - written + HOUR / 4);
-        if path.starts_with("data/") && age < self.grace_ms {
+        if path.starts_with("data/") && age < self.grace_ms && !self.is_over_quota {
             self.violations.push(format!("{path} was deleted within the grace period"));
         }
         self.files.remove(path);

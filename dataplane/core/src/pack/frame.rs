@@ -15,6 +15,8 @@ const TAG: usize = 4;
 /// Bytes of one block in a raw frame.
 pub const RAW_BLOCK: u32 = (TAG + BLOCK_SIZE) as u32;
 const LEVEL: i32 = 3;
+/// In a run of frames that look random, only one in so many is given to zstd.
+const RETRY_FRAMES: u32 = 16;
 
 /// Where a frame is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,16 +61,26 @@ fn tag(crc: u32, block: u32, version: Version) -> [u8; TAG] {
     (crc ^ mix((u64::from(version.0) << 32) | u64::from(block)) as u32).to_le_bytes()
 }
 
+/// 256 random bytes have about 162 distinct values, and hardly ever fewer than 148.
+fn looks_random(data: &[u8]) -> bool {
+    let mut is_seen = [false; 256];
+    // An odd step reaches every field of aligned records.
+    data.iter().step_by(data.len() / 256 - 1).take(256).for_each(|byte| is_seen[usize::from(*byte)] = true);
+    is_seen.iter().filter(|is_seen| **is_seen).count() >= 148
+}
+
 pub struct Encoder {
     /// `None`: frames are raw.
     compressor: Option<Compressor<'static>>,
     compressed: Vec<u8>,
+    /// Raw frames since the last compressed one.
+    raw_frames: u32,
 }
 
 impl Encoder {
     pub fn new(compresses: bool) -> Encoder {
         let compressor = compresses.then(|| Compressor::new(LEVEL).ok()).flatten();
-        Encoder { compressor, compressed: vec![0; FRAME_BLOCKS as usize * BLOCK_SIZE] }
+        Encoder { compressor, compressed: vec![0; FRAME_BLOCKS as usize * BLOCK_SIZE], raw_frames: 0 }
     }
 
     /// Appends the frame of the blocks from `first` on.
@@ -76,11 +88,15 @@ impl Encoder {
         let tags = crcs.iter().zip(first..).map(|(crc, block)| tag(*crc, block, version));
         // A smaller gain would not pay for reading and decompressing the whole frame.
         let room = &mut self.compressed[..data.len() / 8 * 7];
-        if let Some(Ok(len)) = self.compressor.as_mut().map(|zstd| zstd.compress_to_buffer(data, room)) {
+        let is_due = self.raw_frames.is_multiple_of(RETRY_FRAMES);
+        let compressor = self.compressor.as_mut().filter(|_| is_due || !looks_random(data));
+        if let Some(Ok(len)) = compressor.map(|zstd| zstd.compress_to_buffer(data, room)) {
+            self.raw_frames = 0;
             out.extend(tags.flatten());
             out.extend_from_slice(&self.compressed[..len]);
             return;
         }
+        self.raw_frames += 1;
         for (tag, block) in tags.zip(data.chunks_exact(BLOCK_SIZE)) {
             out.extend_from_slice(&tag);
             out.extend_from_slice(block);

@@ -32,7 +32,7 @@ fn build(code: PackCode, compresses: bool, frames: &[(u32, u32, u32, u64)]) -> B
         let data: Vec<u8> = (first..first + count).flat_map(|block| content(seed + 2 * u64::from(block))).collect();
         let crcs: Vec<u32> = data.chunks(BLOCK_SIZE).map(checksum).collect();
         writer.add_frame(first, Version(version), &data, &crcs).unwrap();
-        stripes.extend(writer.take_stripe());
+        stripes.extend(writer.take_stripes(1 + stripes.len() as u32 % 3));
     }
     let (header, last) = writer.finish();
     let mut fragments = vec![vec![0xee; header.fragment_blocks() as usize * BLOCK_SIZE]; code.width().into()];
@@ -136,10 +136,28 @@ fn entries_beyond_the_data_fragments_are_refused() {
     let (mut writer, data) = (Writer::new(PACK, PackCode { data: 2, parity: 1 }, false), [5; 4 * BLOCK_SIZE]);
     let crcs = [checksum(&data[..BLOCK_SIZE]); 4];
     let refused = (0..3 * 4096).position(|frame| {
-        writer.take_stripe();
+        writer.take_stripes(1);
         writer.add_frame(frame % 4096 * 4, Version(1 + frame / 4096), &data, &crcs) == Err(NotPacked::TooLarge)
     });
     assert_eq!(refused, Some(8150));
+}
+
+#[test]
+fn compression_resumes_after_random_data() {
+    let mut random = (1..).map(|n| levee_proto::wire::mix(n) as u8);
+    let mut encoder = super::frame::Encoder::new(true);
+    let mut is_compressed = |data: Vec<u8>| {
+        let mut frame = vec![];
+        encoder.encode(0, Version(1), &data, &[0; 4], &mut frame);
+        frame.len() < data.len()
+    };
+    let mut noise = |blocks: usize| random.by_ref().take(blocks * BLOCK_SIZE).collect::<Vec<u8>>();
+    assert!((0..20).all(|_| !is_compressed(noise(4))));
+    assert!(is_compressed([noise(3), vec![0; BLOCK_SIZE]].concat()));
+    assert!(!is_compressed(noise(4)));
+    // Repeated noise looks random to a sample.
+    let first = (0..20).position(|_| is_compressed(noise(1).repeat(4)));
+    assert!(first.is_some_and(|first| first < 16) && is_compressed(noise(1).repeat(4)), "{first:?}");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Turning entries into the stripes of a pack. It holds little more than one stripe in memory.
+//! Turning entries into the stripes of a pack. It holds only the stripes that were not taken yet.
 
 use super::frame::{Decoder, Encoder, FRAME_BLOCKS, Frame, Located};
 use super::header::{Header, MAX_INDEX};
@@ -19,7 +19,7 @@ pub enum NotPacked {
     Corrupt,
 }
 
-/// One cell for each fragment.
+/// One cell for each fragment, or the cells of consecutive stripes.
 pub struct Stripe {
     /// Where the cells begin in their fragments.
     pub block: u32,
@@ -126,9 +126,10 @@ impl Writer {
         }
     }
 
-    /// The next stripe, if it is full.
-    pub fn take_stripe(&mut self) -> Option<Stripe> {
-        (self.pending.len() >= self.stripe_len() as usize).then(|| self.cut_stripe(CELL))
+    /// The full stripes as one, if there are at least `least`.
+    pub fn take_stripes(&mut self, least: u32) -> Option<Stripe> {
+        let full = self.pending.len() as u32 / self.stripe_len();
+        (full >= least.max(1)).then(|| self.cut_stripes(full, CELL))
     }
 
     /// The header, and the remaining stripes; the last one is that of the header.
@@ -139,7 +140,7 @@ impl Writer {
         let header = Header { pack, code, len, index_at, index_crc, has_index_copies: false }.with_index_copies();
         let mut stripes = vec![];
         while !self.pending.is_empty() {
-            stripes.push(self.cut_stripe(header.layout().cell_at(self.stripes * self.stripe_len())));
+            stripes.push(self.cut_stripes(1, header.layout().cell_at(self.stripes * self.stripe_len())));
         }
         self.index.resize(header.index_copy().len() * BLOCK_SIZE, 0);
         for (block, part) in header.index_copy().step_by(CELL_BLOCKS as usize).zip(self.index.chunks(CELL as usize)) {
@@ -151,14 +152,18 @@ impl Writer {
         (header, stripes)
     }
 
-    fn cut_stripe(&mut self, cell: u32) -> Stripe {
-        let len = cell as usize * usize::from(self.code.data);
+    fn cut_stripes(&mut self, count: u32, cell: u32) -> Stripe {
+        let (width, block) = (usize::from(self.code.data), 1 + self.stripes * CELL_BLOCKS);
+        let len = (count * cell) as usize * width;
         self.pending.resize(self.pending.len().max(len), 0);
-        let cells =
-            self.pending[..len].chunks_exact(cell as usize).map(|cell| Buffer::concat(&[cell]).into()).collect();
+        let of_fragment = |number| {
+            let cells: Vec<_> = self.pending[..len].chunks_exact(cell as usize).skip(number).step_by(width).collect();
+            Buffer::concat(&cells).into()
+        };
+        let cells = (0..width).map(of_fragment).collect();
         self.pending.drain(..len);
-        self.stripes += 1;
-        Stripe { block: 1 + (self.stripes - 1) * CELL_BLOCKS, cells: self.with_parity(cells) }
+        self.stripes += count;
+        Stripe { block, cells: self.with_parity(cells) }
     }
 
     fn with_parity(&self, mut cells: Vec<Bytes>) -> Vec<Bytes> {

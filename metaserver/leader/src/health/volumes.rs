@@ -308,7 +308,7 @@ fn stalled(name: &str, gateway: &str, stall: &StallReport) -> Condition {
 fn unfinished(view: &View<'_>, id: VolumeId, job: &VolumeJob) -> Option<Condition> {
     let Volume { name, .. } = view.state.volume(id)?;
     let is_used = view.observed.report(view.state, id).is_some_and(|report| report.front_end.connected);
-    if let Some((what, way_out)) = view.state.explain_doubtful_import(id) {
+    if let Some((what, way_out)) = view.state.explain_blocking_import(id) {
         return Some(of(name, ConditionWord::Unfinished, Severity::Error, what).doing(way_out));
     }
     let by = &job.by;

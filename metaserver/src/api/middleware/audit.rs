@@ -33,7 +33,7 @@ pub async fn authorize_and_record(
 ) -> Result<Response, Error> {
     let in_scope = if scope.is_open() { Ok(()) } else { check_cluster_wide(&origin.actor) };
     let allowed = in_scope.and_then(|()| caller.check(&origin.actor));
-    let is_step = allowed.is_ok() && traffic == Traffic::Steps;
+    let is_step = allowed.is_ok() && matches!(traffic, Traffic::Steps | Traffic::Routine);
     let is_change = !request.method().is_safe() && !is_step && caller.role() > Some(Role::Viewer);
     if !is_change || !app.replicated.read(|state| state.is_secured()) {
         allowed?;

@@ -53,22 +53,14 @@ fn new_id() -> String {
     Uuid::new_v4().simple().to_string()
 }
 
-/// Requests that recur in every cycle of replication.
-fn is_routine(path: &str) -> bool {
-    match path.split('/').collect::<Vec<_>>()[..] {
-        [_, _, "replicator", "steps"] | [_, _, "volumes", _, "sealed" | "pruned" | "claim"] | [.., "diff"] => true,
-        [_, _, "volumes", name, "open"] => levee_proto::api::is_point_reader(name),
-        _ => false,
-    }
-}
-
 /// Changes are worth a line; heartbeats come every second from every daemon and are none.
 fn log(id: &str, client: IpAddr, method: &Method, path: &str, traffic: Traffic, status: u16, began: Instant) {
     let ms = began.elapsed().as_millis();
     let shown: String = path.chars().take(SHOWN_PATH).flat_map(char::escape_default).collect();
     let changes = matches!(*method, Method::POST | Method::PUT | Method::PATCH | Method::DELETE);
+    let is_quiet = traffic == Traffic::Polls || (traffic == Traffic::Routine && status < 400);
     // Strangers get these two, and must not be able to fill the log.
-    if changes && !matches!(status, 401 | 404) && traffic != Traffic::Polls && (status >= 400 || !is_routine(path)) {
+    if changes && !matches!(status, 401 | 404) && !is_quiet {
         tracing::info!("request {id} from {client}: {method} {shown}: {status} in {ms} ms");
     } else {
         tracing::debug!("request {id} from {client}: {method} {shown}: {status} in {ms} ms");

@@ -11,6 +11,9 @@ use levee_proto::api::{AttachmentId, FEATURE_PRIVATE_SOCKETS, JobKind, Problem, 
 use levee_proto::{Epoch, NodeId, VolumeId};
 use std::collections::BTreeSet;
 
+/// Who is named as having begun the import of an adopted volume.
+pub(crate) const BY_ADOPTION: &str = "replication";
+
 impl State {
     /// A repair that is under way ends with it.
     pub(crate) fn set_attachment(&mut self, id: VolumeId, node: NodeId, repair: bool) {
@@ -170,13 +173,23 @@ impl State {
         self.tables.recovery.imports.contains(&id) && self.is_importing(id)
     }
 
-    /// If such an import blocks the volume: why, and what an operator can do.
-    pub fn explain_doubtful_import(&self, id: VolumeId) -> Option<(String, String)> {
-        let name = &self.volume(id).filter(|_| self.has_doubtful_import(id))?.name;
-        Some((
-            format!("volume '{name}' is blocked: the recovered meta servers do not know whether its import finished"),
-            format!("if it did, run `levee volume accept-loss {name}`; otherwise import again"),
-        ))
+    /// If the volume is blocked by an import that is not simply to be repeated: why, and what an operator can do.
+    pub fn explain_blocking_import(&self, id: VolumeId) -> Option<(String, String)> {
+        let name = &self.volume(id)?.name;
+        if self.has_doubtful_import(id) {
+            return Some((
+                format!(
+                    "volume '{name}' is blocked: the recovered meta servers do not know whether its import finished"
+                ),
+                format!("if it did, run `levee volume accept-loss {name}`; otherwise import again"),
+            ));
+        }
+        (self.is_importing(id) && self.tables.jobs[&id].by == BY_ADOPTION).then(|| {
+            (
+                format!("volume '{name}' is incomplete: it left its replication group during its first transfer"),
+                format!("roll it back to its newest snapshot unshipped-N, which `levee snapshot list {name}` shows"),
+            )
+        })
     }
 
     /// The volume holds what it should: an image is made of it.

@@ -1,7 +1,7 @@
 //! The volumes of a standby that do not simply follow: those that it could not create, and those that are too large.
 
 use crate::machine::{
-    Answer, Change, Operation, Parent, ReplicatedMember, SITE_PROTOCOL_2, State, Thing, Volume, conflict,
+    Answer, BY_ADOPTION, Change, Operation, Parent, ReplicatedMember, SITE_PROTOCOL_2, State, Thing, Volume, conflict,
 };
 use crate::replication::groups::{OnGroup, members_changed};
 use crate::replication::validate::{validate_count, validate_members};
@@ -68,7 +68,7 @@ impl State {
 
     /// An adopted volume holds parts of two disks until its first transfer ends, so it counts as an unfinished import.
     pub(super) fn mark_incomplete(&mut self, id: Uuid, volume: VolumeId) {
-        let (now_ms, by) = (self.clock_ms(), "replication".to_string());
+        let (now_ms, by) = (self.clock_ms(), BY_ADOPTION.to_string());
         let job = VolumeJob { id, kind: JobKind::Import, by, since_ms: now_ms, renewed_ms: now_ms, stream: None };
         self.tables.jobs.insert(volume, job);
         let name = &self.tables.volumes[&volume].name;
@@ -82,13 +82,11 @@ impl State {
         let point = group.points.last().filter(|_| self.has_site_protocol_2());
         for (key, version) in point.iter().flat_map(|point| &point.versions) {
             let of = Parent { volume: group.members[key].volume, version: *version };
-            let Volume { name, geometry, .. } = &self.tables.volumes[&of.volume];
-            let count = self.snapshot_at(of).map(|snapshot| geometry.chunk_count(snapshot.size));
-            if let Some(larger) = count.and_then(|count| self.needs_chunks_from(of.volume, count)) {
+            let Volume { name, size, .. } = &self.tables.volumes[&of.volume];
+            let smaller = self.snapshot_at(of).map(|snapshot| snapshot.size).filter(|at_point| at_point < size);
+            if let Some(why) = smaller.and_then(|size| self.why_not_shrink(of.volume, size)) {
                 return Err(conflict(format!(
-                    "volume '{name}' is larger than at the other site because of its snapshot '{}': delete that, or \
-                     keep the size with --force",
-                    larger.name
+                    "volume '{name}' is larger than at the other site because of {why}, or keep the size with --force"
                 )));
             }
         }
@@ -113,10 +111,9 @@ impl State {
         let all: Vec<_> =
             versions.map(|(key, at)| Parent { volume: group.members[key].volume, version: *at }).collect();
         for of in all {
-            let Some(size) = self.snapshot_at(of).map(|it| it.size).filter(|size| self.can_shrink(of.volume, *size))
-            else {
-                continue;
-            };
+            let present = self.tables.volumes[&of.volume].size;
+            let can_shrink = |size: &u64| *size < present && self.why_not_shrink(of.volume, *size).is_none();
+            let Some(size) = self.snapshot_at(of).map(|it| it.size).filter(can_shrink) else { continue };
             // A gateway never shrinks, so the volume needs a new one.
             let is_receiving = self.tables.volumes[&of.volume].is_receiving();
             self.drop_attachment(of.volume);
@@ -128,11 +125,14 @@ impl State {
     }
 
     /// The volume holds only zeros beyond `size`. Its chunks there go away, so nothing may need them.
-    fn can_shrink(&self, id: VolumeId, size: u64) -> bool {
+    fn why_not_shrink(&self, id: VolumeId, size: u64) -> Option<String> {
         let volume = &self.tables.volumes[&id];
         let count = volume.geometry.chunk_count(size);
         let hides_parent = volume.parent.and_then(|of| self.snapshot_at(of)).is_some_and(|parent| parent.size > size);
-        let has_beyond = || volume.chunks.range(count..).next().is_some();
-        size < volume.size && !(hides_parent && has_beyond()) && self.needs_chunks_from(id, count).is_none()
+        if let Some(larger) = self.needs_chunks_from(id, count) {
+            return Some(format!("its snapshot '{}': delete that", larger.name));
+        }
+        let has_beyond = volume.chunks.range(count..).next().is_some();
+        (hides_parent && has_beyond).then(|| "the snapshot that it was cloned from: flatten it".into())
     }
 }

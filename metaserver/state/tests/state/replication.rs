@@ -356,7 +356,7 @@ fn half_an_adopted_volume_is_unusable_until_it_is_rolled_back() {
     site.state.apply(&on(AdoptVolumes(vec!["w".into()]))).unwrap();
     assert_eq!(site.state.apply(&on(PromoteGroup { force: true, content: None })).unwrap().volumes, ["v"]);
     site.state.check().unwrap();
-    assert_refused(site.state.admit_request("w", Operation::Attach), "is incomplete");
+    assert_refused(site.state.admit_request("w", Operation::Attach), "first transfer; roll it back");
     site.state.apply(&Rollback(SnapshotName::parse("w@unshipped-1").unwrap())).unwrap();
     site.state.admit_request("w", Operation::Attach).unwrap();
 }

@@ -305,15 +305,13 @@ impl Client {
         }
     }
 
-    /// Registers node `n<i>` with one disk, as incarnation `incarnation`.
+    /// Registers node `n<i>` with one disk, as incarnation `incarnation`. It retries while the group has no leader.
     pub async fn register(&self, i: u32, incarnation: u128) -> Registered {
-        let request = node(i, incarnation);
-        self.post("/v1/nodes", &request).await.expect("registered")
-    }
-
-    /// Registers `n1` as incarnation 11, and tries again while the group chooses a leader.
-    pub async fn register_in_the_end(&self) -> Registered {
-        patiently("registering a node", async || self.post("/v1/nodes", &node(1, 11)).await.ok()).await
+        let attempt = async || match self.post("/v1/nodes", &node(i, incarnation)).await {
+            Err(problem) if problem.kind == ProblemKind::Unavailable => None,
+            outcome => Some(outcome.expect("registered")),
+        };
+        patiently("registering a node", attempt).await
     }
 
     pub async fn attach(&self, name: &str, node: Option<&str>) -> Result<VolumeInfo, Problem> {

@@ -77,11 +77,28 @@ impl<'a> Fleet<'a> {
     }
 
     /// The guest stops before the command starts.
-    pub fn move_detached(&mut self) -> Result<()> {
+    fn move_detached(&mut self) -> Result<()> {
         self.history.write(256);
         self.history.detach(&self.sites[0])?;
         self.finish(self.start()?)?;
         self.history.verify_all()
+    }
+
+    /// The volume's type and schedule arrive with it. A type of that name with other limits stops the move.
+    pub fn move_with_settings(&mut self) -> Result<()> {
+        let [source, target] = self.sites.each_ref().map(|site| &site.cluster);
+        source.levee(&["type", "create", "gold", "--iops", "20000"])?;
+        source.levee(&["volume", "retype", VOLUME, "gold"])?;
+        source.levee(&["schedule", "create", "yearly", VOLUME, "--at", "0 0 29 2 *", "--keep-last", "1"])?;
+        target.levee(&["type", "create", "gold", "--iops", "100"])?;
+        let has_moved = self.start()?.0.wait()?.success();
+        let error = std::fs::read_to_string(self.file.with_extension("log"))?;
+        ensure!(!has_moved && error.contains("has other limits") && self.step()?.is_none(), "not refused: {error}");
+        target.levee(&["type", "delete", "gold"])?;
+        self.move_detached()?;
+        let [new, old] = self.sites.each_ref().map(|site| site.cluster.api()?.list("/v1/schedules"));
+        ensure!((new?.len(), old?.len()) == (1, 0), "the schedule has not moved");
+        Ok(())
     }
 
     /// The guest writes until the command says that the copy has caught up.

@@ -1,7 +1,7 @@
 //! A target's copy of what the meta servers know. While they are unreachable, the last one stays in use.
 
 use crate::cluster::Directory;
-use crate::limits::{DIRECTORY_PAUSE, DIRECTORY_PERIOD, LEFTOVER_TIME};
+use crate::limits::{CLAIM_TIME, DIRECTORY_PAUSE, DIRECTORY_PERIOD, LEFTOVER_TIME};
 use crate::server::Slots;
 use anyhow::{Result, ensure};
 use levee_api_client::MetaClient;
@@ -42,6 +42,8 @@ pub struct Watcher {
     slots: Slots,
     /// The tenures that this process uses.
     pub in_use: RefCell<HashSet<u64>>,
+    /// Volumes that it may be about to claim, and since when. A burst of logins would overfill it otherwise.
+    pub expected: RefCell<HashMap<VolumeId, Instant>>,
     /// The last attempt to fetch the directory has failed.
     pub is_cut_off: Cell<bool>,
     /// Its portal is to be in the cluster's list.
@@ -55,8 +57,8 @@ impl Watcher {
         let (directory, portals, served) = Default::default();
         let empty = Snapshot { asked: Instant::now(), tag: String::new(), directory, portals, served };
         let latest = watch::Sender::new(Rc::new(empty));
-        let (in_use, is_cut_off, is_listed, wanted) = Default::default();
-        let watcher = Watcher { meta, node, addresses, slots, in_use, is_cut_off, is_listed, latest, wanted };
+        let (in_use, expected, is_cut_off, is_listed, wanted) = Default::default();
+        let watcher = Watcher { meta, node, addresses, slots, in_use, expected, is_cut_off, is_listed, latest, wanted };
         watcher.fetch().await?;
         Ok(watcher)
     }
@@ -66,7 +68,9 @@ impl Watcher {
     }
 
     pub fn load(&self) -> TargetLoad {
-        self.slots.load(self.in_use.borrow().len(), self.latest().directory.portals.iter().flatten().count())
+        self.expected.borrow_mut().retain(|_, since| since.elapsed() < CLAIM_TIME);
+        let volumes = self.in_use.borrow().len() + self.expected.borrow().len();
+        self.slots.load(volumes, self.latest().directory.portals.iter().flatten().count())
     }
 
     pub fn is_node_down(&self) -> bool {

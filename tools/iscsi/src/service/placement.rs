@@ -118,11 +118,22 @@ impl Placer {
         None
     }
 
-    /// The other target that is to claim a volume that none has. All targets that get a login for it now agree on one.
+    /// The other target that is to claim a volume that none has.
     async fn first_target(&self, volume: &ExportedVolume) -> Option<String> {
+        let expected = &self.watcher.expected;
+        expected.borrow_mut().remove(&volume.id);
+        let load = self.watcher.load();
+        if load == TargetLoad::Low {
+            expected.borrow_mut().insert(volume.id, Instant::now());
+        }
+        self.agree_on_target(volume, load).await.inspect(|_| _ = expected.borrow_mut().remove(&volume.id))
+    }
+
+    /// All targets that get a login for the volume now agree on one. `None`: this one.
+    async fn agree_on_target(&self, volume: &ExportedVolume, load: TargetLoad) -> Option<String> {
         let (snapshot, Watcher { meta, node, .. }) = (self.watcher.latest(), &*self.watcher);
         let takes_volumes = snapshot.portal_of(node).is_none_or(|own| own.takes_volumes);
-        let other = self.other_target(volume.id, takes_volumes.then(|| self.watcher.load())).await;
+        let other = self.other_target(volume.id, takes_volumes.then_some(load)).await;
         let proposed = other.as_ref().map_or(node, |other| &other.node);
         let chosen = timeout(FOLLOW_PATIENCE, meta.choose_target(&volume.name, proposed)).await;
         let Some(chosen) = chosen.ok().and_then(Result::ok).filter(|chosen| chosen != proposed) else {

@@ -40,6 +40,7 @@ impl TargetTenure {
             volume.attachment.as_ref().zip(volume.iscsi.as_ref()).context("it is not attached")?;
         let (id, claimed, disk) = (attachment.tenure(), Instant::now(), OnceCell::new());
         watcher.in_use.borrow_mut().insert(id);
+        watcher.expected.borrow_mut().remove(&volume.id);
         let session = VolumeSession::new(volume.clone(), Policy::Pinned, Ownership::Claimed(id));
         let tenure = Rc::new(TargetTenure { watcher, session, id, claimed, disk });
         let connected = tokio::select! {
@@ -58,7 +59,7 @@ impl TargetTenure {
     async fn connect(&self) -> Result<Disk> {
         timeout(GATEWAY_TIME, self.wait_for_directory()).await.context("the meta servers do not respond")?;
         let (meta, progress) = (&self.watcher.meta, Progress::default());
-        let socket = self.session.wait(meta, Stage::Serving, GATEWAY_TIME, &progress).await?.socket;
+        let socket = self.session.wait(meta, Stage::Listening, GATEWAY_TIME, &progress).await?.socket;
         let context = format!("cannot use {socket}: {} must run on this host", self.watcher.node);
         // In a task of its own, so that a disk is closed even if nobody waits for it any more.
         let (connected, disk) = tokio::sync::oneshot::channel();

@@ -12,6 +12,7 @@ use anyhow::{Context, Result, bail, ensure};
 use levee_api_client::{share_a_server, wait_for};
 use levee_host::service::ClusterConfig;
 use levee_host::session::release_tenure;
+use levee_host::tenure::Recorded;
 use levee_host::{log, snapshot_mount};
 use levee_proto::api::SnapshotName;
 use mapping::wait_unused;
@@ -148,7 +149,8 @@ async fn stop_and_claim(name: &str, signal: Signal) -> Result<Claim> {
 /// Makes the device fail without writing what is cached. Records of 0.2.0 do not name their attachment.
 pub async fn fence(volume: &str, tenure: u64, config: &dyn ClusterConfig) -> Result<String> {
     let name = &record::prepare_for(volume, config)?;
-    let is_meant = |record: Record| record.session.is_none_or(|session| session.tenure == Some(tenure));
+    let is_fenced = |own| Recorded(own).lasts_until(Recorded(tenure));
+    let is_meant = |record: Record| record.session.is_none_or(|session| session.tenure.is_some_and(is_fenced));
     if record::read(name)?.is_some_and(is_meant) {
         stop_and_claim(name, Signal::SIGKILL).await?.fail_device()?;
     }

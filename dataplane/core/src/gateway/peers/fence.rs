@@ -3,6 +3,7 @@
 //! The fence comes first, and is durable before the first page is asked for. Nothing but what this gateway sends can
 //! change a replica after it, and it sends nothing before it has the last page.
 
+use super::replica_list::ReplicaList;
 use super::{FirstFence, Peers, Session, Waits};
 use crate::gateway::chunk::{Chunk, DiskMark};
 use crate::gateway::cluster::{Cluster, LinkDown};
@@ -13,11 +14,7 @@ use crate::sync::join_all;
 use levee_buffer::Bytes;
 use levee_proto::wire::{FencedShards, ReplicaSummary, Reply, Request, Status};
 use levee_proto::{ChunkId, Epoch, ReplicaId};
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-
-/// What a disk holds of the volume.
-type Held = BTreeMap<ReplicaId, ReplicaSummary>;
 
 /// Why the disk could not be fenced, for a person. If a newer gateway exists, that has been told.
 pub struct NotFenced(pub String);
@@ -37,7 +34,7 @@ struct FencedPart {
 
 impl<R: Runtime, C: Cluster> Peers<R, C> {
     /// Fences the disk on all cores of the node and gathers what they hold of the volume.
-    pub async fn fence(self: &Rc<Self>, session: &Rc<Session>) -> Result<Held, NotFenced> {
+    pub async fn fence(self: &Rc<Self>, session: &Rc<Session>) -> Result<ReplicaList, NotFenced> {
         while let Some(changed) = self.cluster.opening(session.disk) {
             session.advance_first_fence(FirstFence::AwaitsDisk);
             changed.await;
@@ -49,7 +46,7 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         held
     }
 
-    async fn fence_and_list(self: &Rc<Self>, session: &Rc<Session>) -> Result<Held, NotFenced> {
+    async fn fence_and_list(self: &Rc<Self>, session: &Rc<Session>) -> Result<ReplicaList, NotFenced> {
         let cores = self.cluster.cores(session.node);
         if cores == 0 {
             return Err(NotFenced::because("its address is not known"));
@@ -69,7 +66,7 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
             return Err(NotFenced::because("the link broke meanwhile"));
         }
         session.forgetful.set(parts.iter().any(|part| part.has_gap));
-        Ok(held.into_iter().flatten().map(|summary| (summary.replica, summary)).collect())
+        Ok(ReplicaList::new(held))
     }
 
     fn note_progress(&self, session: &Session) {
@@ -136,16 +133,14 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         NotFenced(detail)
     }
 
-    /// The replicas and fragments that the volume has on the disk, as far as we know.
-    fn replicas_on(&self, session: &Session) -> BTreeSet<ReplicaId> {
+    /// The replicas and fragments that the volume has on the disk, as far as we know. Sorted.
+    fn replicas_on(&self, session: &Session) -> Vec<ReplicaId> {
         let on_disk = |c: &Rc<Chunk>| Some(c.place(c.member_on(session.disk)?).replica);
         let fragment = |c: &Rc<Chunk>| Some(c.pack.as_ref()?.fragment_on(session.disk)?.replica);
-        self.volume
-            .marked_on(session.disk, DiskMark::Present)
-            .iter()
-            .flat_map(|c| [on_disk(c), fragment(c)])
-            .flatten()
-            .collect()
+        let chunks = self.volume.marked_on(session.disk, DiskMark::Present);
+        let mut all: Vec<_> = chunks.iter().flat_map(|c| [on_disk(c), fragment(c)]).flatten().collect();
+        all.sort_unstable();
+        all
     }
 
     /// What a core's part of the disk holds, page by page. Of others than the volume's members nothing is kept: that
@@ -154,11 +149,12 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         self: &Rc<Self>,
         session: &Rc<Session>,
         core: u16,
-        members: &BTreeSet<ReplicaId>,
+        members: &[ReplicaId],
     ) -> Result<Vec<ReplicaSummary>, NotFenced> {
         let (volume, epoch, disk) = (self.volume.id(), self.volume.epoch(), session.disk);
         let max = self.volume.options.replicas_per_page;
-        let (mut all, mut after) = (Vec::new(), ChunkId(0));
+        let share = members.len() / usize::from(self.cluster.cores(session.node).max(1));
+        let (mut all, mut after) = (Vec::with_capacity(share), ChunkId(0));
         loop {
             let request = Request::Replicas { volume, epoch, disk, after, max };
             let (replicas, more) = match self.ask(Waits::Nobody, session, core, request, Bytes::new()).await {
@@ -172,7 +168,7 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
             }
             self.note_progress(session);
             after = replicas.last().map_or(after, |r| r.chunk);
-            all.extend(replicas.into_iter().filter(|r| members.contains(&r.replica)));
+            all.extend(replicas.into_iter().filter(|r| members.binary_search(&r.replica).is_ok()));
             if !more || crate::mutant!("later pages of a fence are ignored") {
                 return Ok(all);
             }

@@ -13,6 +13,7 @@ mod hedge;
 mod history;
 mod members;
 mod meta;
+mod replica_list;
 mod session;
 pub mod window;
 
@@ -169,7 +170,7 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
     /// What the member's daemon said of it when it was fenced; `None`: it does not exist there.
     pub fn summary(&self, chunk: &Chunk, slot: Slot) -> Option<ReplicaSummary> {
         let place = chunk.place(slot);
-        let found = self.session(place).replicas.borrow().get(&place.replica).copied();
+        let found = self.session(place).replicas.borrow().get(place.replica).copied();
         found.filter(|s| s.chunk == chunk.id)
     }
 

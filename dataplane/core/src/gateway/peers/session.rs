@@ -5,16 +5,16 @@
 //! disks end. An answer that comes after that is dropped.
 
 use super::evictions::Evictions;
+use super::replica_list::ReplicaList;
 use super::window::Window;
 use crate::gateway::chunk::{Chunk, Completed, Held, Slot, Slots, WriteOp};
 use crate::gateway::cluster::{Answer, LinkDown};
 use crate::ports::{Completer, Runtime};
 use crate::sync::{Event, Sender};
 use levee_proto::units::Extent;
-use levee_proto::wire::ReplicaSummary;
-use levee_proto::{DiskId, NodeId, ReplicaId};
+use levee_proto::{DiskId, NodeId};
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
@@ -160,7 +160,7 @@ pub struct Session {
     pub first_fence: Cell<FirstFence>,
     /// What the disk held when it was fenced, of the replicas that the volume has there; what is missing does not
     /// exist.
-    pub replicas: RefCell<BTreeMap<ReplicaId, ReplicaSummary>>,
+    pub replicas: RefCell<ReplicaList>,
     /// The disk may have forgotten replicas: one that is missing there may have existed.
     pub forgetful: Cell<bool>,
     /// Outstanding requests, in the order of their numbers. Answers come roughly in that order.
@@ -207,7 +207,7 @@ impl Session {
     }
 
     /// The disk is fenced, and holds these replicas.
-    pub fn begin(&self, replicas: BTreeMap<ReplicaId, ReplicaSummary>) {
+    pub fn begin(&self, replicas: ReplicaList) {
         self.replicas.replace(replicas);
         self.is_up.set(true);
     }

@@ -63,7 +63,7 @@ impl<R: Runtime, C: Cluster> Disks<R, C> {
         chunks.iter().filter(|c| c.stage() != Stage::InDoubt).for_each(|c| self.writer.rejoin(c, session));
         for pack in chunks.iter().flat_map(|chunk| &chunk.pack) {
             if let Some(fragment) = pack.fragment_on(session.disk) {
-                pack.found(&fragment, session.replicas.borrow().get(&fragment.replica));
+                pack.found(&fragment, session.replicas.borrow().get(fragment.replica));
             }
         }
         self.volume.changed.notify();

@@ -115,7 +115,7 @@ impl State {
                  migrate {name} --cancel`",
                 self.node_name(volume.migration.as_ref().expect("it is migrating").target.node)
             ),
-            Importing => match self.explain_doubtful_import(id) {
+            Importing => match self.explain_blocking_import(id) {
                 Some((why, advice)) => format!("{why}; {advice}"),
                 None => format!(
                     "volume '{name}' is incomplete: an import by {} has not finished. If that command is gone, import \

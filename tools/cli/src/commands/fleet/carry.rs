@@ -1,12 +1,11 @@
 //! What `levee fleet move` checks before it copies a volume, and the settings that replication does not carry.
 
 use super::file::Cluster;
-use crate::commands::backup::facilities::if_visible;
+use crate::commands::backup::facilities::{Disks, if_visible};
 use crate::commands::backup::settings::{Settings, create_type, is_missing_project};
 use crate::output::Output;
 use anyhow::{Context, Result, ensure};
 use levee_proto::api::*;
-use std::collections::BTreeSet;
 
 /// Refuses a move that could not be completed, and gives the target the volume's type.
 pub async fn prepare(source: &Cluster, target: &Cluster, volume: &VolumeInfo) -> Result<()> {
@@ -18,12 +17,8 @@ pub async fn prepare(source: &Cluster, target: &Cluster, volume: &VolumeInfo) ->
         let has_key = if_visible(target.meta.key(project).await)?.is_some();
         ensure!(has_key, "volume '{name}' is encrypted, but project '{project}' has no key in cluster '{to}'");
     }
-    let disks = target.meta.disks().await?.into_iter().filter(|disk| disk.state == DiskState::InService);
-    let (nodes, copies) = (disks.map(|disk| disk.node).collect::<BTreeSet<_>>().len(), volume.copies);
-    ensure!(
-        nodes >= copies.into(),
-        "volume '{name}' has {copies} copies, but cluster '{to}' has disks in {nodes} nodes"
-    );
+    let (nodes, copies) = (Disks::of(&target.meta).await?.nodes_with(None), volume.copies);
+    ensure!(nodes >= copies, "volume '{name}' has {copies} copies, but cluster '{to}' has disks in {nodes} nodes");
     let settings = Settings::of_volume(&source.meta, volume).await?;
     let Some(own) = &settings.volume_type else { return Ok(()) };
     create_type(&target.meta, Some(own))
@@ -38,11 +33,9 @@ pub async fn prepare(source: &Cluster, target: &Cluster, volume: &VolumeInfo) ->
 pub async fn settings(source: &Cluster, target: &Cluster, name: &str, out: &Output) -> Result<()> {
     let limits = Settings::of_volume(&source.meta, &source.meta.volume(name).await?).await?.own_limits;
     target.meta.set_volume_qos(name, &limits).await?;
-    let existing: Vec<Schedule> = target.meta.schedules().await?.into_iter().map(|info| info.schedule).collect();
-    for ScheduleInfo { schedule, .. } in source.meta.schedules().await? {
-        let is_alike =
-            |other: &&Schedule| (&other.at, other.keep, other.backup) == (&schedule.at, schedule.keep, schedule.backup);
-        if !schedule.covers(name) || existing.iter().filter(is_alike).any(|other| other.covers(name)) {
+    let existing = schedules(target).await?;
+    for schedule in schedules(source).await? {
+        if !schedule.covers(name) || is_carried(&schedule, name, &existing) {
             continue;
         }
         let mut own = Schedule { volumes: vec![name.into()], ..schedule.clone() };
@@ -58,4 +51,24 @@ pub async fn settings(source: &Cluster, target: &Cluster, name: &str, out: &Outp
         }
     }
     Ok(())
+}
+
+/// Deletes the source's schedules that name only the moved volume, if the target has their like.
+pub async fn drop_schedules(source: &Cluster, target: &Cluster, name: &str) -> Result<()> {
+    let existing = schedules(target).await?;
+    for schedule in schedules(source).await? {
+        if schedule.volumes == [name] && is_carried(&schedule, name, &existing) {
+            source.meta.delete_schedule(&schedule.name).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn schedules(cluster: &Cluster) -> Result<Vec<Schedule>> {
+    Ok(cluster.meta.schedules().await?.into_iter().map(|info| info.schedule).collect())
+}
+
+fn is_carried(schedule: &Schedule, volume: &str, existing: &[Schedule]) -> bool {
+    let rules = (&schedule.at, schedule.keep, schedule.backup);
+    existing.iter().any(|other| (&other.at, other.keep, other.backup) == rules && other.covers(volume))
 }

@@ -112,7 +112,7 @@ impl Mover<'_> {
             );
         }
         if let Some(source) = &source {
-            let removed = self.remove_source(&source.cluster.meta).await;
+            let removed = self.remove_source(source.cluster, target.cluster).await;
             removed.with_context(|| format!("'{name}' was moved, but its source remains: run the command again"))?;
         }
         found(to.delete_replication_group(&self.group, false).await)?;
@@ -182,11 +182,13 @@ impl Mover<'_> {
             .with_context(|| format!("volume '{name}' is still attached; the copy continues"))
     }
 
-    async fn remove_source(&self, meta: &MetaClient) -> Result<()> {
+    async fn remove_source(&self, source: &Cluster, target: &Cluster) -> Result<()> {
+        let meta = &source.meta;
         let group = meta.replication_group(&self.group).await?;
         // A superseded source may have writes that the target lacks.
         let has_arrived = group.has_final_point || group.role == SiteRole::Standby;
         ensure!(has_arrived, "the target was promoted by force: see group '{}' there", self.group);
+        carry::drop_schedules(source, target, self.name).await?;
         self.delete_copy(meta).await
     }
 

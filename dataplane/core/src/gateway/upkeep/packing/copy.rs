@@ -8,7 +8,7 @@ use super::{Packing, Skipped, YIELD};
 use crate::gateway::chunk::Chunk;
 use crate::gateway::cluster::Cluster;
 use crate::gateway::peers::{Blocks, OpenFragment, with_data};
-use crate::pack::{FRAME_BLOCKS, Stripe, Writer};
+use crate::pack::{CELL_BLOCKS, FRAME_BLOCKS, Stripe, Writer};
 use crate::ports::Runtime;
 use crate::sync::join_all;
 use levee_proto::view::Keep;
@@ -84,9 +84,9 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         let mut rest = &mut entries[..];
         while !rest.is_empty() {
             let paced = if is_paced { Some(self.volume.pace.begin().await) } else { None };
+            let step_blocks = paced.as_ref().map_or(FRAME_BLOCKS, |step| step.blocks);
             let window;
-            (window, rest) =
-                rest.split_at_mut(window_len(rest, paced.as_ref().map_or(FRAME_BLOCKS, |step| step.blocks)));
+            (window, rest) = rest.split_at_mut(window_len(rest, step_blocks));
             window.sort_unstable_by_key(|entry| (entry.version, entry.block));
             let mut reads = Vec::new();
             for listed in window.chunk_by(|a, b| a.version == b.version) {
@@ -102,14 +102,18 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
             for (listed, own, packed) in &reads {
                 self.match_listed(job, listed, own.as_ref(), packed.as_ref(), &mut blocks)?;
             }
-            self.append(job, blocks).await?;
+            self.append(job, blocks, step_blocks / CELL_BLOCKS).await?;
             self.volume.versions.advance(1);
             if let Some(step) = paced {
                 step.end((window.iter().filter(|entry| entry.kind == BlockKind::Data).count() * BLOCK_SIZE) as u64)
                     .await;
             }
         }
-        Ok(())
+        // Guests' writes wait for the end of the pack, so little is left for it.
+        match job.writer.take_stripes(1) {
+            Some(stripe) => self.write_stripe(job.fragments, stripe).await,
+            None => Ok(()),
+        }
     }
 
     async fn read_own(&self, chunk: &Rc<Chunk>, wanted: &[BlockEntry]) -> Result<Option<Blocks>, Skipped> {
@@ -160,7 +164,8 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         Ok(())
     }
 
-    async fn append(&self, job: &mut Job<'_>, mut blocks: Vec<(BlockEntry, &[u8])>) -> Result<(), Skipped> {
+    /// `batch`: how many stripes to write at once. Small requests cost more CPU time than the data in them.
+    async fn append(&self, job: &mut Job<'_>, mut blocks: Vec<(BlockEntry, &[u8])>, batch: u32) -> Result<(), Skipped> {
         for (entry, _) in &mut blocks {
             entry.version = job.spans.as_ref().map_or(entry.version, |spans| spans.first_of(entry.version));
             job.versions.insert(entry.version);
@@ -169,12 +174,12 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         blocks.sort_by_key(|(entry, _)| (entry.block / GROUP_BLOCKS, entry.version, entry.block));
         let runs = blocks.chunk_by(|(a, _), (b, _)| (a.block + 1, a.version, a.kind) == (b.block, b.version, b.kind));
         for frame in runs.flat_map(|run| run.chunks(FRAME_BLOCKS as usize)) {
-            self.append_frame(job, frame).await?;
+            self.append_frame(job, frame, batch).await?;
         }
         Ok(())
     }
 
-    async fn append_frame(&self, job: &mut Job<'_>, frame: &[(BlockEntry, &[u8])]) -> Result<(), Skipped> {
+    async fn append_frame(&self, job: &mut Job<'_>, frame: &[(BlockEntry, &[u8])], batch: u32) -> Result<(), Skipped> {
         let first = frame[0].0;
         if first.kind != BlockKind::Data {
             let mut tombstones = frame.iter().filter(|_| !crate::mutant!("a pack omits tombstones"));
@@ -182,7 +187,7 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         }
         let (crcs, data): (Vec<u32>, Vec<&[u8]>) = frame.iter().map(|(entry, data)| (entry.crc, *data)).unzip();
         job.writer.add_frame(first.block, first.version, &data.concat(), &crcs)?;
-        match job.writer.take_stripe() {
+        match job.writer.take_stripes(batch) {
             Some(stripe) => self.write_stripe(job.fragments, stripe).await?,
             None if self.volume.rt.now() < job.yielded_at + MAX_TURN => return Ok(()),
             None => self.volume.rt.sleep(YIELD).await,
