@@ -5,6 +5,11 @@ variable "old_size" {
   default = 8388608
 }
 
+variable "old_copies" {
+  type    = number
+  default = null
+}
+
 variable "old_source" {
   type    = string
   default = null
@@ -36,6 +41,7 @@ resource "levee_volume" "old" {
   name      = "old"
   size      = var.old_size
   source    = var.old_source
+  copies    = var.old_copies
   labels    = { kept = "yes" }
   protected = true
 }

@@ -27,7 +27,7 @@ options:
     description: An image, or C(VOLUME@NAME) of a snapshot, to clone if the volume does not exist.
     type: str
   copies:
-    description: Copies of every block. It cannot be changed later.
+    description: Copies of every block. After a change, they are added or removed in the background.
     type: int
   min_copies:
     description: Copies that must be durable before a write is acknowledged. It cannot be changed later.
@@ -142,8 +142,12 @@ def plan_creation(plan, params):
 
 def plan_update(plan, resource, params):
     name, size = params["name"], params["size"]
-    if plan.set(copies=params["copies"], min_copies=params["min_copies"], encrypt=params["encrypt"] or None):
-        refuse(f"`copies`, `min_copies` and `encrypt` of volume '{name}' cannot be changed: clone a snapshot of it")
+    if plan.set(min_copies=params["min_copies"], encrypt=params["encrypt"] or None):
+        refuse(f"`min_copies` and `encrypt` of volume '{name}' cannot be changed: clone a snapshot of it")
+    if plan.set(copies=params["copies"]):
+        if params["copies"] < plan.before["min_copies"]:
+            refuse(f"volume '{name}' needs {plan.before['min_copies']} copies for each write: raise `copies`")
+        plan.request("PATCH", resource, {"copies": params["copies"]})
     if plan.set(size=size):
         if size < plan.before["size"]:
             refuse(f"volume '{name}' has {plan.before['size']} bytes, and is never shrunk: raise `size`")
