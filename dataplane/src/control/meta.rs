@@ -163,7 +163,7 @@ impl MetaClient {
     pub async fn open(&self, by: &Attached, open: &OpenVolume) -> Result<OpenedVolume> {
         let answer = self.post(&by.path("open"), open).await?;
         let (OpenAnswer::Plain(mut opened) | OpenAnswer::Encrypted { encrypted: mut opened }) = answer;
-        self.complete_map(opened.id, Some(opened.epoch), &mut opened.chunks, &mut opened.more).await?;
+        self.complete_map((opened.id, Some(opened.epoch)), opened.size, &mut opened.chunks, &mut opened.more).await?;
         self.complete_ancestors(&mut opened.parent).await?;
         self.fetch_grant(open.node, opened.id).await?;
         Ok(opened)

@@ -226,9 +226,15 @@ impl Serialize for Row<'_> {
         if pack.is_some() || !retired.is_empty() {
             return self.0.serialize(serializer);
         }
-        let places: Vec<_> =
-            replicas.iter().map(|ReplicaPlace { replica, node, disk }| (replica, node, disk)).collect();
-        (index, chunk, config, places).serialize(serializer)
+        (index, chunk, config, Places(replicas)).serialize(serializer)
+    }
+}
+
+struct Places<'a>(&'a [ReplicaPlace]);
+
+impl Serialize for Places<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.0.iter().map(|place| (place.replica, place.node, place.disk)))
     }
 }
 

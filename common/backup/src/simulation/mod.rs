@@ -161,6 +161,9 @@ impl Run {
         if world.below(3) == 0 {
             // These meet the backups that are suspended.
             world.sleep(HOUR * 3 / 4).await;
+            for _ in 0..world.pick(&[0, 2]) {
+                let _ = self.clean(true).await;
+            }
             commands.extend((0..3).map(|_| tokio::spawn(self.clone().command())));
         }
         for command in commands {

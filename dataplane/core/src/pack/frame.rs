@@ -15,7 +15,7 @@ const TAG: usize = 4;
 /// Bytes of one block in a raw frame.
 pub const RAW_BLOCK: u32 = (TAG + BLOCK_SIZE) as u32;
 const LEVEL: i32 = 3;
-/// In a run of frames that look random, only one in so many is given to zstd.
+/// After so many raw frames in a row, only one in so many is given to zstd if they look random.
 const RETRY_FRAMES: u32 = 16;
 
 /// Where a frame is.
@@ -88,7 +88,7 @@ impl Encoder {
         let tags = crcs.iter().zip(first..).map(|(crc, block)| tag(*crc, block, version));
         // A smaller gain would not pay for reading and decompressing the whole frame.
         let room = &mut self.compressed[..data.len() / 8 * 7];
-        let is_due = self.raw_frames.is_multiple_of(RETRY_FRAMES);
+        let is_due = self.raw_frames < RETRY_FRAMES || self.raw_frames.is_multiple_of(RETRY_FRAMES);
         let compressor = self.compressor.as_mut().filter(|_| is_due || !looks_random(data));
         if let Some(Ok(len)) = compressor.map(|zstd| zstd.compress_to_buffer(data, room)) {
             self.raw_frames = 0;

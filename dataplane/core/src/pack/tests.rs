@@ -154,8 +154,9 @@ fn compression_resumes_after_random_data() {
     let mut noise = |blocks: usize| random.by_ref().take(blocks * BLOCK_SIZE).collect::<Vec<u8>>();
     assert!((0..20).all(|_| !is_compressed(noise(4))));
     assert!(is_compressed([noise(3), vec![0; BLOCK_SIZE]].concat()));
-    assert!(!is_compressed(noise(4)));
     // Repeated noise looks random to a sample.
+    assert!(!is_compressed(noise(4)) && is_compressed(noise(1).repeat(4)));
+    assert!((0..20).all(|_| !is_compressed(noise(4))));
     let first = (0..20).position(|_| is_compressed(noise(1).repeat(4)));
     assert!(first.is_some_and(|first| first < 16) && is_compressed(noise(1).repeat(4)), "{first:?}");
 }

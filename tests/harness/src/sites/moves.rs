@@ -96,8 +96,9 @@ impl<'a> Fleet<'a> {
         ensure!(!has_moved && error.contains("has other limits") && self.step()?.is_none(), "not refused: {error}");
         target.levee(&["type", "delete", "gold"])?;
         self.move_detached()?;
-        let [new, old] = self.sites.each_ref().map(|site| site.cluster.api()?.list("/v1/schedules"));
-        ensure!((new?.len(), old?.len()) == (1, 0), "the schedule has not moved");
+        let [new, old] = self.sites.each_ref().map(|site| site.cluster.api()?.get("/v1/schedules"));
+        let counts = [new?, old?].map(|page| page["items"].as_array().map(Vec::len));
+        ensure!(counts == [Some(1), Some(0)], "the schedule has not moved");
         Ok(())
     }
 
