@@ -1,7 +1,6 @@
 //! What the middleware needs to know about a route. [`super::routes`] declares it for each one.
 
 use super::middleware::access::Need;
-use super::routes;
 use axum::extract::{MatchedPath, Request, State};
 use axum::http::Method;
 use axum::middleware::Next;
@@ -9,9 +8,6 @@ use axum::response::Response;
 use levee_proto::api::Role;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// The route below which requests are relayed to a storage daemon.
-pub const RELAY: &str = "/v1/nodes/{id}/daemon/{*path}";
 
 /// It has no default, so a new route has to decide each field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,16 +70,26 @@ impl Rule {
 
 /// The policies of all routes, by path pattern and method.
 #[derive(Default)]
-pub struct Policies(BTreeMap<String, Vec<(Method, Policy)>>);
+pub struct Policies {
+    fixed: BTreeMap<String, Vec<(Method, Policy)>>,
+    /// For routes that end in a wildcard.
+    by_path: Vec<(Method, &'static str, PolicyOfPath)>,
+}
+
+type PolicyOfPath = fn(&str) -> Policy;
 
 impl Policies {
     pub fn insert(&mut self, method: Method, route: &str, policy: Policy) {
         assert!(self.get(&method, route).is_none(), "{method} {route} is declared twice");
-        self.0.entry(route.into()).or_default().push((method, policy));
+        self.fixed.entry(route.into()).or_default().push((method, policy));
+    }
+
+    pub fn insert_by_path(&mut self, method: Method, route: &'static str, policy: PolicyOfPath) {
+        self.by_path.push((method, route, policy));
     }
 
     pub fn get(&self, method: &Method, route: &str) -> Option<Policy> {
-        self.0.get(route)?.iter().find(|(declared, _)| declared == method).map(|(_, policy)| *policy)
+        self.fixed.get(route)?.iter().find(|(declared, _)| declared == method).map(|(_, policy)| *policy)
     }
 
     /// `route`: the pattern that `path` has matched; empty if none has.
@@ -92,9 +98,9 @@ impl Policies {
         let method = if method == Method::HEAD { &Method::GET } else { method };
         let closed =
             |caller| Policy { caller, scope: Rule::Closed, served_by: ServedBy::AnyMember, traffic: Traffic::Ordinary };
-        match self.get(method, route) {
+        let by_path = self.by_path.iter().find(|(declared, pattern, _)| declared == method && *pattern == route);
+        match by_path.map(|(.., policy)| policy(path)).or_else(|| self.get(method, route)) {
             _ if path.starts_with("/raft/") => closed(Need::Member),
-            _ if route == RELAY && method == Method::POST => routes::relayed_change(path),
             Some(policy) => policy,
             None if method == Method::GET => closed(Need::User(Role::Viewer)),
             None => closed(Need::User(Role::Admin)),

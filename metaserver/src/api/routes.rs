@@ -6,7 +6,7 @@ use super::middleware::audit;
 use super::policy::Rule::{Closed, Names, OwnProject, Reduced, Reserved};
 use super::policy::ServedBy::{AnyMember, Leader};
 use super::policy::Traffic::{Ordinary, Polls, Renewals, Routine, Steps};
-use super::policy::{Policies, Policy, RELAY};
+use super::policy::{Policies, Policy};
 use super::registry::Registry;
 use super::{
     batches, capacity, certificates, claims, cluster, cold, dashboard, deprecated, document, events, families,
@@ -21,6 +21,9 @@ use axum::routing::{get, post};
 use levee_proto::api::Role::{Admin, Operator, Viewer};
 use serde_json::Value;
 use std::sync::Arc;
+
+/// The route below which requests are relayed to a storage daemon.
+const RELAY: &str = "/v1/nodes/{id}/daemon/{*path}";
 
 macro_rules! declare {
     ($registry:ident; $($module:ident::$handler:ident $caller:expr, $scope:expr, $served_by:expr, $traffic:expr;)*) => {
@@ -287,6 +290,7 @@ pub fn undocumented(document: Arc<Value>, policies: &mut Policies) -> Router<Arc
         ("/livez", get(cluster::live), Nothing, Reduced, Polls),
     ];
     let mut router = Router::new().route(RELAY, post(relay::relay)).route(audit::RECORD, post(audit::accept));
+    policies.insert_by_path(Method::POST, RELAY, relayed_change);
     for (path, handler, caller, scope, traffic) in reads {
         policies.insert(Method::GET, path, Policy { caller, scope, served_by: AnyMember, traffic });
         router = router.route(path, handler);
@@ -295,7 +299,7 @@ pub fn undocumented(document: Arc<Value>, policies: &mut Policies) -> Router<Arc
 }
 
 /// The policy of a POST below [`RELAY`] depends on the storage daemon's route.
-pub fn relayed_change(path: &str) -> Policy {
+fn relayed_change(path: &str) -> Policy {
     let (role, traffic) = match path.split('/').skip(5).collect::<Vec<_>>()[..] {
         [_, "volumes", _, "diff"] => (Operator, Routine),
         [_, "volumes", ..] => (Operator, Ordinary),

@@ -55,7 +55,7 @@ impl Host {
     pub fn fence(&self, record: &Record) -> Result<()> {
         // In this order, the mapping cannot be that of a later attachment.
         if self.mapping(record)?.is_some_and(|mapping| mapping.is_usable()) && record.is_current()? {
-            let option = format!("--fence={}", record.attached.tenure.0);
+            let option = format!("--fence={}", record.attached.tenure);
             self.levee.run::<IgnoredAny>(&["unmap", &option, &record.volume])?;
         }
         Ok(())
@@ -220,7 +220,7 @@ impl Local<'_> {
 
     /// After a new attachment, nothing of the old one may be used: another node may have written in between.
     fn adopt(&self, record: &mut Record, attached: Attached) -> Result<()> {
-        if !record.attached.tenure.lasts_until(attached.tenure) {
+        if !record.attached.recorded().lasts_until(attached.recorded()) {
             self.host.fence(record)?;
             self.check_unpublished(record, "was detached while it was in use: delete the pod that uses")?;
             self.release(record)?;

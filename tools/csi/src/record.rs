@@ -21,11 +21,17 @@ const FORMAT: u32 = 2;
 /// An attachment to this host.
 #[derive(Serialize, Deserialize)]
 pub struct Attached {
-    pub tenure: Recorded,
+    pub tenure: u64,
     pub socket: PathBuf,
     /// Present if this host logs in to the volume instead. It then has no socket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub iscsi_target: Option<String>,
+}
+
+impl Attached {
+    pub fn recorded(&self) -> Recorded {
+        Recorded(self.tenure)
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -50,7 +56,8 @@ impl Record {
 
     /// Whether the volume is still staged with this attachment. It looks at no mount, which might hang.
     pub fn is_current(&self) -> Result<bool> {
-        Ok(Record::read(&file(&self.volume))?.is_some_and(|now| self.attached.tenure.lasts_until(now.attached.tenure)))
+        Ok(Record::read(&file(&self.volume))?
+            .is_some_and(|now| self.attached.recorded().lasts_until(now.attached.recorded())))
     }
 
     /// All that can be read.
@@ -94,7 +101,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a.json");
         fs::write(&path, released).unwrap();
-        assert_eq!(Record::read(&path).unwrap().unwrap().attached.tenure.0, 5);
+        assert_eq!(Record::read(&path).unwrap().unwrap().attached.tenure, 5);
         fs::write(&path, released.replacen('{', r#"{"format":3,"#, 1)).unwrap();
         let message = Record::read(&path).err().unwrap().to_string();
         assert!(message.contains("a.json was written by a newer Levee"), "{message}");

@@ -2,7 +2,6 @@
 
 use crate::attachment;
 use levee_proto::api::{Attachment, FrontEndId, VolumeInfo};
-use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 /// What ends a user's hold.
@@ -95,8 +94,7 @@ pub fn holders(volume: &VolumeInfo) -> Vec<(&str, u64)> {
 }
 
 /// A tenure in a host's files, which says whom a device or a mount was set up for. Only this module compares them.
-#[derive(Clone, Copy, Serialize, Deserialize)]
-#[serde(transparent)]
+#[derive(Clone, Copy)]
 pub struct Recorded(pub u64);
 
 impl Recorded {

@@ -16,7 +16,7 @@ use levee_host::attachment::user;
 use levee_host::migration;
 use levee_host::progress::Progress;
 use levee_host::served::{Unserved, wait_served};
-use levee_host::tenure::{Recorded, holders};
+use levee_host::tenure::holders;
 use levee_proto::api::{AttachVolume, MigrationInfo, MigrationSide, NodeInfo, VolumeInfo};
 use tonic::{Code, Status};
 
@@ -107,5 +107,5 @@ pub async fn served_on(meta: &MetaClient, volume: &VolumeInfo, node: &str) -> Re
         Some(_) if user(volume).is_some_and(|user| user.node_name != node) => String::new(),
         _ => wait_served(meta, volume, WAIT_TIME, &Progress::default(), Unserved::StaysAttached).await?.socket,
     };
-    Ok(Attached { tenure: Recorded(tenure), socket: socket.into(), iscsi_target: None })
+    Ok(Attached { tenure, socket: socket.into(), iscsi_target: None })
 }

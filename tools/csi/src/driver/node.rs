@@ -11,7 +11,6 @@ use crate::request::{Sizes, path, required, volume_id};
 use crate::topology;
 use crate::v1::*;
 use anyhow::{Result, bail, ensure};
-use levee_host::tenure::Recorded;
 use tonic::{Code, Status};
 
 /// These calls do not claim the volume itself, so one that hangs on its device cannot keep it from being detached.
@@ -102,11 +101,11 @@ async fn while_attached(
     if wanted.is_iscsi {
         let login = initiators::login(&meta, name, own_name(driver)).await?;
         let iscsi_target = Some(login.target.clone());
-        let attached = Attached { tenure: Recorded(tenure_of(&login)), socket: Default::default(), iscsi_target };
+        let attached = Attached { tenure: tenure_of(&login), socket: Default::default(), iscsi_target };
         return work(&local.with_login(login), attached);
     }
     let attached = served_on(&meta, &meta.volume(name).await?, own_name(driver)).await?;
-    let tenure = attached.tenure;
+    let tenure = attached.recorded();
     work(&local, attached)?;
     if !tenure.is_held(&meta.volume(name).await?) {
         undo(&local)?;

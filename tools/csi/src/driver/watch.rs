@@ -26,7 +26,7 @@ pub async fn watch(driver: &Driver) -> Infallible {
         // A target closes the sessions of a node that has lost the volume.
         let is_watched = |it: &Record| it.driver == driver.host.endpoint && it.attached.iscsi_target.is_none();
         for record in Record::all().filter(is_watched) {
-            let tenure = record.attached.tenure.0;
+            let tenure = record.attached.tenure;
             match check(driver, &record, before.remove(&tenure)).await {
                 Ok(checked) => _ = by_tenure.insert(tenure, checked),
                 Err(error) => warn!("cannot check the attachment of '{}': {error:#}", record.volume),
@@ -44,7 +44,7 @@ async fn check(driver: &Driver, record: &Record, last: Option<Checked>) -> Resul
         None => {}
     }
     let volume = found(driver.connect()?.volume(&record.volume).await)?;
-    if volume.as_ref().is_some_and(|volume| record.attached.tenure.is_held(volume)) {
+    if volume.as_ref().is_some_and(|volume| record.attached.recorded().is_held(volume)) {
         driver.host.reconnect(record)?;
         return Ok(Checked::At(Instant::now(), created));
     }
