@@ -207,20 +207,34 @@ fn use_volumes(world: &World, site: usize) -> Option<()> {
         }
         5 => {
             let snapshots = cluster.state.borrow().snapshots_after(Some(&name), Default::default(), 100).ok()?;
-            let (id, snapshot) = world.pick(snapshots)?;
+            let snapshot = world.pick(snapshots)?;
             detach(world, site);
-            world
-                .apply_unchecked(
-                    site,
-                    &levee_meta_state::Rollback(SnapshotName { volume: name, snapshot: snapshot.name }),
-                )
-                .ok()?;
-            check::replaced(world, site, id);
+            roll_back(world, site, snapshot);
         }
         _ if is_small => _ = on_group(world, site, TestGroup { suffix: unique(world, "d") }),
         _ => {}
     }
     None
+}
+
+fn roll_back(world: &World, site: usize, (id, snapshot): (VolumeId, SnapshotInfo)) {
+    let name = SnapshotName { volume: snapshot.volume, snapshot: snapshot.name };
+    if world.apply_unchecked(site, &levee_meta_state::Rollback(name)).is_ok() {
+        check::replaced(world, site, id);
+    }
+}
+
+/// A volume that left its group during its first transfer can be neither adopted nor renamed before this.
+fn roll_back_incomplete(world: &World, site: usize) {
+    let cluster = &world.sites[site];
+    for (id, name) in cluster.volumes() {
+        let is_blocked = cluster.state.borrow().explain_blocking_import(id).is_some();
+        let snapshots = cluster.state.borrow().snapshots_after(Some(&name), Default::default(), 1000);
+        let unshipped = snapshots.into_iter().flatten().rfind(|(_, it)| it.name.starts_with("unshipped-"));
+        if let Some(snapshot) = unshipped.filter(|_| is_blocked) {
+            roll_back(world, site, snapshot);
+        }
+    }
 }
 
 fn adopt(world: &World, site: usize) {
@@ -254,6 +268,7 @@ pub async fn settle(world: &World) {
             } else if !leads(group) || group.is_contested && site != winner {
                 detach(world, site);
                 on_group(world, site, Rejoin);
+                roll_back_incomplete(world, site);
                 adopt(world, site);
                 free_names(world, site, &world.sites[site].group().map(|it| it.volumes).unwrap_or_default());
             }
