@@ -187,7 +187,7 @@ impl State {
         (self.is_importing(id) && self.tables.jobs[&id].by == BY_ADOPTION).then(|| {
             (
                 format!("volume '{name}' is incomplete: it left its replication group during its first transfer"),
-                format!("roll it back to its newest snapshot unshipped-N, which `levee snapshot list {name}` shows"),
+                "roll it back to its newest snapshot unshipped-N".into(),
             )
         })
     }
