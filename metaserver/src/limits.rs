@@ -116,8 +116,8 @@ pub const REMOVED_LOOK: Duration = Duration::from_secs(3);
 /// Raft: milliseconds that one piece of a snapshot may take.
 pub const SNAPSHOT_CHUNK_MS: u64 = 10_000;
 
-/// Bytes of database pages kept in memory.
-pub const DATABASE_CACHE: usize = 8 << 20;
+/// Bytes of database pages kept in memory. Only the end of the log is read again, and the kernel caches the rest.
+pub const DATABASE_CACHE: usize = 1 << 20;
 
 /// How long daemons may take to say how large their replicas are.
 pub const SIZES_WAIT: Duration = Duration::from_secs(20);

@@ -106,12 +106,13 @@ impl State {
     fn forget_old_keys(&mut self) {
         let now_ms = self.tables.clock_ms;
         let keys = &mut self.tables.keys;
-        while let Some(oldest) = keys.by_age.first_entry() {
-            let old = oldest.get().at_ms.saturating_add(KEY_LIFE_MS) <= now_ms;
-            if !old && keys.last - oldest.key() < MAX_KEYS && keys.weight <= MAX_KEYS_WEIGHT {
+        loop {
+            let Some((&number, oldest)) = keys.by_age.iter().next() else { return };
+            let old = oldest.at_ms.saturating_add(KEY_LIFE_MS) <= now_ms;
+            if !old && keys.last - number < MAX_KEYS && keys.weight <= MAX_KEYS_WEIGHT {
                 return;
             }
-            let gone = oldest.remove();
+            let Some(gone) = keys.by_age.remove(&number) else { return };
             keys.weight = keys.weight.saturating_sub(weight(&gone));
             self.index.keys.remove(&(gone.key, gone.part));
         }

@@ -33,7 +33,7 @@ impl Secured {
         let group = Group::start_with(3, &PATIENT, Some(&founder)).await;
         let members = async || group.client(0).get::<Members>("/v1/members").await.ok();
         let leader = patiently("electing a leader", members).await.leader;
-        Secured { founder, admin: group.client(leader as usize % 3), _group: group }
+        Secured { founder, admin: Client { retries: true, ..group.client(leader as usize % 3) }, _group: group }
     }
 
     pub fn with_token(&self, token: Option<&str>) -> Client {
@@ -52,7 +52,7 @@ impl Secured {
     pub fn node(&self, name: &str) -> Client {
         let keys = Keys::new(self.founder.credentials(Principal::Node(name.into()), &[]).unwrap()).unwrap();
         let http = https_client(Duration::from_secs(120), Default::default(), keys.client(None));
-        Client { http, url: internal_url(&self.admin.url) }
+        Client { http, url: internal_url(&self.admin.url), retries: true }
     }
 
     /// Method, path, id and role of all documented operations, and of the other routes that are not public.

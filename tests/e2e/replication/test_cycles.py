@@ -1,13 +1,15 @@
 """Cycles leave nothing behind: after ten times as many, the daemons hold and have recorded no more.
 
-ROUNDS sets the number of cycles (300).
+ROUNDS sets the number of cycles (800). Many groups share them, because the shortest interval is five seconds, and
+`levee replication sync` would leave an audit record and an idempotency key each time.
 """
 
 import json
 import os
 import re
 import ssl
-from concurrent.futures import ThreadPoolExecutor
+import time
+from contextlib import ExitStack
 from pathlib import Path
 from urllib.request import Request, urlopen
 
@@ -16,10 +18,11 @@ from framework import nbd
 from framework.sites import joined
 
 DAEMONS = ["meta-1", "node-1"]
-# For the allocator's pages, and the Raft log between two snapshots.
-MEMORY_SLACK_KIB = 16 << 10
-# An operator's command is logged as a request and as an audit record.
-SYNC_LOG_BYTES = 320
+GROUPS = 40
+# For the allocator's pages, and for the ring of recent changes, which fills up.
+MEMORY_SLACK_KIB = 8 << 10
+# Each of the test's own requests is logged.
+POLL_LOG_BYTES = 400
 
 
 def series(site):
@@ -43,36 +46,47 @@ def footprint(site):
     }
 
 
+def sent_bytes(site):
+    return {group["name"]: group["sent_bytes"] for group in site.levee("replication", "list")}
+
+
 @pytest.mark.slow
 def test_cycles(cluster, reserve_ports):
-    cycles = int(os.environ.get("ROUNDS", "300"))
-    clusters = [cluster("--nodes", "1", "--disk-size", "2G") for _ in range(2)]
-    with joined(clusters, [reserve_ports(), reserve_ports()], delay_s=0) as sites, nbd.exporting(clusters[0]) as path:
-        sites[0].levee("volume", "create", "v", "--size", "4M", "--copies", "1")
-        sites[0].levee("replication", "create", "db", "v", "--peer", sites[1].address, "--interval", "5s")
+    cycles = int(os.environ.get("ROUNDS", "800"))
+    clusters = [cluster("--nodes", "1", "--disk-size", "16G") for _ in range(2)]
+    with ExitStack() as stack:
+        sites = stack.enter_context(joined(clusters, [reserve_ports(), reserve_ports()], delay_s=0))
+        path = stack.enter_context(nbd.exporting(clusters[0]))
+        disks = []
+        for name in (f"v{number}" for number in range(GROUPS)):
+            sites[0].levee("volume", "create", name, "--size", "4M", "--copies", "1")
+            sites[0].levee("replication", "create", name, name, "--peer", sites[1].address, "--interval", "5s")
+            disks.append(stack.enter_context(nbd.connected(path, name)))
         # Reading the audit log creates a series of its own.
         for site in sites:
             footprint(site)
-        footprints, seen = [], [set(), set()]
-        with nbd.connected(path, "v") as disk:
-            for cycle in range(1, cycles + 1):
-                # In one chunk, because each busy chunk has a series.
-                disk.write(cycle % 16 * 4096, os.urandom(4096))
-                with ThreadPoolExecutor(1) as pool:
-                    synced = pool.submit(sites[0].levee, "replication", "sync", "db")
-                    # Series that exist only during a cycle count too.
-                    while cycle % (cycles // 100) == 0 and not synced.done():
-                        for known, site in zip(seen, sites, strict=True):
-                            known |= series(site)
-                synced.result()
-                if cycle in (cycles // 10, cycles):
-                    both = zip(seen, sites, strict=True)
-                    footprints.append([{**footprint(site), "series": set(known)} for known, site in both])
+        footprints, seen, sent = [], [set(), set()], sent_bytes(sites[0])
+        done = polls = 0
+        for goal in (cycles // 10, cycles):
+            progressed = time.monotonic()
+            while done < goal:
+                for disk in disks:
+                    # In one chunk, because each busy chunk has a series.
+                    disk.write(polls % 16 * 4096, os.urandom(4096))
+                time.sleep(2)
+                before, sent = sent, sent_bytes(sites[0])
+                if ended := sum(sent[name] != before[name] for name in sent):
+                    done, progressed = done + ended, time.monotonic()
+                assert time.monotonic() < progressed + 120, "no cycle ends"
+                polls += 1
+                # Series that exist only during a cycle count too.
+                for known, site in zip(seen, sites, strict=True):
+                    known |= series(site)
+            both = zip(seen, sites, strict=True)
+            footprints.append([{**footprint(site), "series": set(known), "polls": polls} for known, site in both])
     print(json.dumps(footprints, default=len))
-    later = cycles - cycles // 10
-    for syncs, early, late in zip([later, 0], *footprints, strict=True):
-        # Only the operator's commands are recorded.
-        assert late["audit records"] - early["audit records"] == syncs
+    for early, late in zip(*footprints, strict=True):
+        assert late["audit records"] == early["audit records"]
         assert late["series"] == early["series"]
-        assert late["log bytes"] - early["log bytes"] <= SYNC_LOG_BYTES * syncs + 10 * later
+        assert late["log bytes"] - early["log bytes"] <= POLL_LOG_BYTES * (late["polls"] - early["polls"]) + 10 * cycles
         assert all(now <= then + MEMORY_SLACK_KIB for then, now in zip(early["memory"], late["memory"], strict=True))

@@ -115,11 +115,15 @@ impl State {
             window.since_ms = window.since_ms.min(now_ms);
         }
         let jobs = tables.jobs.values_mut().flat_map(|job| [&mut job.since_ms, &mut job.renewed_ms]);
-        let keys = tables.keys.by_age.values_mut().map(|key| &mut key.at_ms);
         let backups = tables.schedules.values_mut().filter_map(|s| Some(&mut s.backups_due.as_mut()?.heard_ms));
         let others = tables.conditions.0.values_mut().chain(&mut tables.meta_backup_ms);
-        for time_ms in jobs.chain(keys).chain(backups).chain(others) {
+        for time_ms in jobs.chain(backups).chain(others) {
             *time_ms = now_ms.min(*time_ms);
+        }
+        let keys = &mut tables.keys.by_age;
+        let future: Vec<_> = keys.iter().filter(|(_, key)| key.at_ms > now_ms).map(|(number, _)| *number).collect();
+        for number in future {
+            keys.get_mut(&number).expect("it was just listed").at_ms = now_ms;
         }
     }
 

@@ -104,7 +104,7 @@ impl State {
         let sum: u64 = keys.by_age.values().map(weight).sum();
         ensure!(keys.weight == sum, "what keys weigh is {sum}, not {}", keys.weight);
         ensure!(keys.by_age.len() as u64 <= MAX_KEYS && sum <= MAX_KEYS_WEIGHT, "too much is remembered by keys");
-        let newest = keys.by_age.last_key_value().map_or(0, |(number, _)| *number);
+        let newest = keys.by_age.iter().next_back().map_or(0, |(number, _)| *number);
         ensure!(newest <= keys.last, "key {newest} was never remembered");
         Ok(())
     }

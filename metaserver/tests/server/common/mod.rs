@@ -220,7 +220,7 @@ impl Group {
     }
 
     pub fn client(&self, i: usize) -> Client {
-        Client { url: self.members[i].url.clone(), http: self.http.clone() }
+        Client { url: self.members[i].url.clone(), http: self.http.clone(), retries: false }
     }
 }
 
@@ -244,19 +244,32 @@ pub fn bearer(founder: &Founder, token: Option<&str>) -> reqwest::Client {
 pub struct Client {
     pub url: String,
     pub http: reqwest::Client,
+    /// Retries while the leader cannot confirm that it leads, which happens on a busy machine.
+    pub retries: bool,
 }
 
 impl Client {
+    async fn send<T: DeserializeOwned>(&self, request: reqwest::RequestBuilder) -> Result<T, Problem> {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let response = request.try_clone().expect("a body in memory").send().await.map_err(lost)?;
+            match decode(response).await {
+                Err(p) if self.retries && p.detail.contains("choosing a leader") && Instant::now() < deadline => {}
+                outcome => return outcome,
+            }
+        }
+    }
+
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Problem> {
-        decode(self.http.get(format!("{}{path}", self.url)).send().await.map_err(lost)?).await
+        self.send(self.http.get(format!("{}{path}", self.url))).await
     }
 
     pub async fn post<T: DeserializeOwned>(&self, path: &str, body: &impl Serialize) -> Result<T, Problem> {
-        decode(self.http.post(format!("{}{path}", self.url)).json(body).send().await.map_err(lost)?).await
+        self.send(self.http.post(format!("{}{path}", self.url)).json(body)).await
     }
 
     pub async fn patch<T: DeserializeOwned>(&self, path: &str, body: &impl Serialize) -> Result<T, Problem> {
-        decode(self.http.patch(format!("{}{path}", self.url)).json(body).send().await.map_err(lost)?).await
+        self.send(self.http.patch(format!("{}{path}", self.url)).json(body)).await
     }
 
     pub async fn delete(&self, path: &str) -> Result<(), Problem> {
@@ -266,7 +279,7 @@ impl Client {
 
     /// Deletes, and answers what is left.
     pub async fn delete_for<T: DeserializeOwned>(&self, path: &str) -> Result<T, Problem> {
-        decode(self.http.delete(format!("{}{path}", self.url)).send().await.map_err(lost)?).await
+        self.send(self.http.delete(format!("{}{path}", self.url))).await
     }
 
     pub async fn create(&self, name: &str, copies: u8) -> Result<VolumeInfo, Problem> {

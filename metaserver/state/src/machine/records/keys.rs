@@ -1,8 +1,8 @@
 //! What the state remembers of requests with idempotency keys: see [`crate::keyed`].
 
 use crate::machine::answers::{Answer, Outcome};
+use crate::machine::ordered_table::{Editable, Table};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 /// A key as it is proposed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -19,7 +19,7 @@ pub struct Key {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Keys {
-    pub by_age: BTreeMap<u64, Remembered>,
+    pub by_age: Table<u64, Remembered>,
     /// The number that was given out last.
     pub last: u64,
     /// Sum of [`weight`] over all.
@@ -40,6 +40,8 @@ pub(crate) struct Remembered {
     pub at_ms: u64,
     pub outcome: Outcome,
 }
+
+impl Editable for Remembered {}
 
 /// What the memory is looked up by.
 pub(crate) type Name = (String, u32);
