@@ -21,8 +21,6 @@ DAEMONS = ["meta-1", "node-1"]
 GROUPS = 40
 # For the allocator's pages, and for the ring of recent changes, which fills up.
 MEMORY_SLACK_KIB = 8 << 10
-# Each of the test's own requests is logged.
-POLL_LOG_BYTES = 400
 
 
 def series(site):
@@ -83,10 +81,10 @@ def test_cycles(cluster, reserve_ports):
                 for known, site in zip(seen, sites, strict=True):
                     known |= series(site)
             both = zip(seen, sites, strict=True)
-            footprints.append([{**footprint(site), "series": set(known), "polls": polls} for known, site in both])
+            footprints.append([{**footprint(site), "series": set(known)} for known, site in both])
     print(json.dumps(footprints, default=len))
     for early, late in zip(*footprints, strict=True):
         assert late["audit records"] == early["audit records"]
         assert late["series"] == early["series"]
-        assert late["log bytes"] - early["log bytes"] <= POLL_LOG_BYTES * (late["polls"] - early["polls"]) + 10 * cycles
+        assert late["log bytes"] - early["log bytes"] <= 10 * cycles
         assert all(now <= then + MEMORY_SLACK_KIB for then, now in zip(early["memory"], late["memory"], strict=True))
