@@ -1,10 +1,25 @@
 """The NBD server and mapped volumes."""
 
 import pytest
+from framework import nbd
 
 
 def test_nbd(script):
     script("nbd-test")
+
+
+@pytest.mark.fast
+def test_client_after_detach(cluster):
+    """The server keeps a disk open for a moment after its last client, also if the volume is detached meanwhile."""
+    own = cluster("--nodes", "1", "--disk-size", "1G")
+    own.levee("volume", "create", "v", "--size", "1M", "--copies", "1")
+    with nbd.exporting(own) as path:
+        for number in range(3):
+            with nbd.connected(path, "v") as disk:
+                disk.connection.settimeout(30)
+                assert disk.read_all()[0] == number
+                disk.write(0, bytes([number + 1]) * 4096)
+            own.levee("volume", "detach", "v", "--force")
 
 
 @pytest.mark.root

@@ -73,11 +73,11 @@ impl Volumes {
         Ok(())
     }
 
-    /// Whether the volume has gone to another user for good. A pinned export ends with its connection instead.
-    async fn is_over(&self, session: Option<Rc<VolumeSession>>) -> Result<bool> {
+    /// Whether the disk has lost its volume, and nobody waits for it. A pinned export ends with its connection instead.
+    async fn is_over(&self, session: Option<Rc<VolumeSession>>, has_clients: bool) -> Result<bool> {
         let Some(session) = session else { return Ok(false) };
         let loss = tokio::time::timeout(FOLLOW_PATIENCE, session.loss(&self.meta)).await??;
-        Ok(matches!(loss, Some(Loss::Migrated | Loss::Seized)))
+        Ok(loss.is_some_and(|loss| !has_clients || matches!(loss, Loss::Migrated | Loss::Seized)))
     }
 
     fn exports(&self, name: &str) -> bool {
@@ -133,7 +133,9 @@ impl Catalog for Volumes {
                 }
             };
             let (closed, watched) = (disk.clone(), session.clone());
-            let is_over = Box::new(move || -> Answer<'a, bool> { Box::pin(self.is_over(watched.clone())) });
+            let is_over = Box::new(move |has_clients| -> Answer<'a, bool> {
+                Box::pin(self.is_over(watched.clone(), has_clients))
+            });
             let release = Box::pin(async move {
                 closed.close().await;
                 if let Some(session) = session { session.release(meta).await } else { Ok(()) }

@@ -28,8 +28,9 @@ pub struct Opened<'a> {
     pub disk: Disk,
     /// Keeps the disk connected to its volume. It ends if the volume is lost.
     pub follow: Answer<'a, Infallible>,
-    /// Asks whether the volume is lost, which `follow` may not have noticed yet.
-    pub is_over: Box<dyn Fn() -> Answer<'a, bool> + 'a>,
+    /// Asks whether the volume is lost, which `follow` may not have noticed yet. The argument says that the disk has
+    /// clients, which wait for a detached volume to return.
+    pub is_over: Box<dyn Fn(bool) -> Answer<'a, bool> + 'a>,
     /// Closes the disk and gives the volume back, when it is awaited.
     pub release: Answer<'a, ()>,
 }

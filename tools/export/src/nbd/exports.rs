@@ -74,7 +74,7 @@ async fn keep(catalog: Rc<dyn Catalog>, name: String, mut queue: mpsc::Unbounded
             tokio::select! {
                 client = queue.recv() => match client {
                     // The target of a second migration, for example, must not inherit the disk of a cancelled one.
-                    Some(client) if is_over().await.unwrap_or(false) => {
+                    Some(client) if is_over(Rc::strong_count(&disk) > 1).await.unwrap_or(false) => {
                         next = Some(client);
                         break;
                     }
