@@ -13,6 +13,8 @@ use std::collections::BTreeSet;
 
 /// Who is named as having begun the import of an adopted volume.
 pub(crate) const BY_ADOPTION: &str = "replication";
+/// Begins the name of the snapshots that keep what a rejoin or an adoption overwrites.
+pub(crate) const UNSHIPPED_PREFIX: &str = "unshipped-";
 
 impl State {
     /// A repair that is under way ends with it.
@@ -187,9 +189,17 @@ impl State {
         (self.is_importing(id) && self.tables.jobs[&id].by == BY_ADOPTION).then(|| {
             (
                 format!("volume '{name}' is incomplete: it left its replication group during its first transfer"),
-                "roll it back to its newest snapshot unshipped-N".into(),
+                self.remedy_for_half_adoption(id),
             )
         })
+    }
+
+    pub(crate) fn remedy_for_half_adoption(&self, id: VolumeId) -> String {
+        let snapshots = self.tables.volumes[&id].history().snapshots.values();
+        match snapshots.rev().find(|snapshot| snapshot.name.starts_with(UNSHIPPED_PREFIX)) {
+            Some(snapshot) => format!("roll it back to its snapshot {}", snapshot.name),
+            None => "delete it, or roll it back to any snapshot: the one from before its adoption is gone".into(),
+        }
     }
 
     /// The volume holds what it should: an image is made of it.

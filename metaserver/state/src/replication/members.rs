@@ -72,7 +72,7 @@ impl State {
         let job = VolumeJob { id, kind: JobKind::Import, by, since_ms: now_ms, renewed_ms: now_ms, stream: None };
         self.tables.jobs.insert(volume, job);
         let name = &self.tables.volumes[&volume].name;
-        let text = format!("has left volume '{name}' incomplete: roll it back to its snapshot unshipped-N");
+        let text = format!("has left volume '{name}' incomplete: {}", self.remedy_for_half_adoption(volume));
         self.tell_of_group(id, Severity::Warning, text);
     }
 

@@ -2,8 +2,9 @@
 
 use crate::common::*;
 use levee_meta_state::{
-    AdoptVolumes, Allow, Command, Decider, DeleteGroup, DeleteVolume, Demote, DemotionCheck, Detach, EnableFeature,
-    EndJob, OnGroup, OnVolume, Operation, RecordFindings, Recover, Rejoin, Resync, Rollback, State, VerifyGroup,
+    AdoptVolumes, Allow, Command, Decider, DeleteGroup, DeleteSnapshot, DeleteVolume, Demote, DemotionCheck, Detach,
+    EnableFeature, EndJob, OnGroup, OnVolume, Operation, RecordFindings, Recover, Rejoin, Resync, Rollback, State,
+    VerifyGroup,
 };
 use levee_proto::api::*;
 use uuid::Uuid;
@@ -356,7 +357,11 @@ fn half_an_adopted_volume_is_unusable_until_it_is_rolled_back() {
     site.state.apply(&on(AdoptVolumes(vec!["w".into()]))).unwrap();
     assert_eq!(site.state.apply(&on(PromoteGroup { force: true, content: None })).unwrap().volumes, ["v"]);
     site.state.check().unwrap();
-    assert_refused(site.state.admit_request("w", Operation::Attach), "first transfer; roll it back");
+    assert_refused(site.state.admit_request("w", Operation::Attach), "roll it back to its snapshot unshipped-1");
+    let mut without = site.state.clone();
+    without.apply(&DeleteSnapshot(SnapshotName::parse("w@unshipped-1").unwrap())).unwrap();
+    assert_refused(without.admit_request("w", Operation::Attach), "delete it");
+    without.apply(&DeleteVolume { name: "w".into() }).unwrap();
     site.state.apply(&Rollback(SnapshotName::parse("w@unshipped-1").unwrap())).unwrap();
     site.state.admit_request("w", Operation::Attach).unwrap();
 }
