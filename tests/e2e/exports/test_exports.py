@@ -1,5 +1,8 @@
 """The NBD server and mapped volumes."""
 
+import os
+import subprocess
+
 import pytest
 from framework import nbd
 
@@ -19,6 +22,20 @@ def test_client_after_detach(cluster):
                 disk.connection.settimeout(30)
                 assert disk.read_all()[0] == number
                 disk.write(0, bytes([number + 1]) * 4096)
+            own.levee("volume", "detach", "v", "--force")
+
+
+def test_guest_after_client(cluster):
+    """Nor does that disk take the socket of the next attachment."""
+    own = cluster("--nodes", "1", "--disk-size", "1G")
+    own.levee("volume", "create", "v", "--size", "1M", "--copies", "1")
+    bench = [f"{os.environ['LEVEE_PROGRAMS']}/levee-bench", "--rw", "randread", "--size", "1M", "--time", "0.1"]
+    with nbd.exporting(own) as path:
+        for _ in range(5):
+            with nbd.connected(path, "v") as disk:
+                disk.read_all()
+            own.levee("volume", "detach", "v", "--force")
+            subprocess.run([*bench, "--socket", own.levee("volume", "attach", "v")["socket"]], check=True)
             own.levee("volume", "detach", "v", "--force")
 
 

@@ -84,7 +84,11 @@ impl Disk {
 
     /// After this moment, a lost connection to a socket is not made again until this is called with a later one.
     pub fn reconnect_until(&self, end: std::time::Instant) {
-        self.line.set_lease(end);
+        self.line.set_lease(Some(end));
+    }
+
+    pub(crate) fn reconnect_always(&self) {
+        self.line.set_lease(None);
     }
 
     /// Bytes.

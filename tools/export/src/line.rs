@@ -174,9 +174,9 @@ impl Line {
         self.ring();
     }
 
-    pub fn set_lease(&self, end: Instant) {
+    pub fn set_lease(&self, end: Option<Instant>) {
         if let Some(inbox) = self.inbox().as_mut() {
-            inbox.lease = Some(end);
+            inbox.lease = end;
         }
     }
 

@@ -3,17 +3,17 @@
 //! One task per export does both in turn. So they never overlap, and a client that leaves cannot interrupt them.
 
 use super::catalog::{Catalog, Opened};
-use crate::disk::Disk;
+use super::in_use::InUse;
 use crate::limits::LINGER;
 use anyhow::{Context, Result};
 use std::cell::RefCell;
 use std::collections::HashMap;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tracing::warn;
 
-type Client = oneshot::Sender<Result<Rc<Disk>>>;
+type Client = oneshot::Sender<Result<Rc<InUse>>>;
 
 struct Keeper {
     clients: mpsc::UnboundedSender<Client>,
@@ -31,7 +31,7 @@ impl Exports {
     }
 
     /// The export stays open for as long as the result is held.
-    pub async fn open(&self, name: &str) -> Result<Rc<Disk>> {
+    pub async fn open(&self, name: &str) -> Result<Rc<InUse>> {
         let (client, answer) = oneshot::channel();
         self.enqueue(name, client);
         answer.await.context("the server is shutting down")?
@@ -61,27 +61,33 @@ async fn keep(catalog: Rc<dyn Catalog>, name: String, mut queue: mpsc::Unbounded
         if first.is_closed() {
             continue;
         }
-        let (disk, mut follow, is_over, release) = match catalog.open(&name).await {
-            Ok(Opened { disk, follow, is_over, release }) => (Rc::new(disk), follow, is_over, release),
+        let Opened { disk, mut follow, is_over, release } = match catalog.open(&name).await {
+            Ok(opened) => opened,
             Err(error) => {
                 let _ = first.send(Err(error));
                 continue;
             }
         };
         disk.drive_here();
-        let _ = first.send(Ok(disk.clone()));
+        let serve = |client: Client, users: &Weak<InUse>| {
+            let shared = users.upgrade().unwrap_or_else(|| Rc::new(InUse::new(disk.clone())));
+            let users = Rc::downgrade(&shared);
+            let _ = client.send(Ok(shared));
+            users
+        };
+        let mut users = serve(first, &Weak::new());
         loop {
             tokio::select! {
                 client = queue.recv() => match client {
                     // The target of a second migration, for example, must not inherit the disk of a cancelled one.
-                    Some(client) if is_over(Rc::strong_count(&disk) > 1).await.unwrap_or(false) => {
+                    Some(client) if is_over(users.strong_count() > 0).await.unwrap_or(false) => {
                         next = Some(client);
                         break;
                     }
-                    Some(client) => drop(client.send(Ok(disk.clone()))),
+                    Some(client) => users = serve(client, &users),
                     None => break,
                 },
-                () = tokio::time::sleep(LINGER) => if Rc::strong_count(&disk) == 1 { break },
+                () = tokio::time::sleep(LINGER) => if users.strong_count() == 0 { break },
                 () = disk.ended() => break,
                 Err(error) = &mut follow => {
                     warn!("{error:#}");

@@ -6,6 +6,7 @@ mod catalog;
 mod client;
 mod exports;
 mod handshake;
+mod in_use;
 mod listener;
 mod negotiate;
 pub(crate) mod order;

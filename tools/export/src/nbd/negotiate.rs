@@ -2,10 +2,10 @@
 
 use super::exports::Exports;
 use super::handshake::{Client, OPT_ABORT, OPT_EXPORT_NAME, OPT_STARTTLS, REP_ACK, REP_ERROR};
+use super::in_use::InUse;
 use super::resize::Resizer;
 use super::status::{ALLOCATION, DIRTY_BITMAP, Status};
 use super::transmit::{CAN_RESIZE, Extensions, export_flags};
-use crate::disk::Disk;
 use crate::limits::{BLOCK, MAX_CONTEXTS, MAX_PAYLOAD, SECTOR};
 use bytes::{Buf, BufMut};
 use std::rc::Rc;
@@ -29,7 +29,7 @@ const PADDING: usize = 124;
 
 /// What a client has settled on.
 pub struct Chosen {
-    pub disk: Rc<Disk>,
+    pub in_use: Rc<InUse>,
     pub extensions: Extensions,
 }
 
@@ -108,13 +108,13 @@ impl Negotiation<'_> {
     async fn export(&mut self, name: &str, choose: bool) -> anyhow::Result<Vec<u8>> {
         let mut found = self.exports.catalog.describe(name).await?;
         if choose {
-            let disk = self.exports.open(&found.name).await?;
-            found.size = disk.size();
+            let in_use = self.exports.open(&found.name).await?;
+            found.size = in_use.disk.size();
             let status = self.status.take().filter(|status| status.export == found.name);
             let resizer =
                 found.resizable.then(|| Resizer { catalog: self.exports.catalog.clone(), export: found.name });
             let extensions = Extensions { structured: self.structured, status, resizer };
-            self.chosen = Some(Chosen { disk, extensions });
+            self.chosen = Some(Chosen { in_use, extensions });
         }
         let mut reply = found.size.to_be_bytes().to_vec();
         reply.put_u16(export_flags(found.read_only, self.structured) | if found.resizable { CAN_RESIZE } else { 0 });

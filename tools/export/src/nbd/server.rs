@@ -82,5 +82,5 @@ pub fn make_room(strangers: &mut Vec<(Option<IpAddr>, AbortHandle)>) {
 async fn attend(mut client: Client, exports: Rc<Exports>, connections: Rc<Connections>) -> Result<()> {
     let chosen = timeout(NEGOTIATION_TIME, negotiate(&mut client, &exports)).await;
     let Some(chosen) = chosen.context("no export was opened in time")?? else { return Ok(()) };
-    transmit(client.stream, connections.join(chosen.disk), chosen.extensions).await
+    transmit(client.stream, connections.join(chosen.in_use.disk.clone()), chosen.extensions).await
 }
