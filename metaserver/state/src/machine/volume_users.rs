@@ -13,8 +13,6 @@ use std::collections::BTreeSet;
 
 /// Who is named as having begun the import of an adopted volume.
 pub(crate) const BY_ADOPTION: &str = "replication";
-/// Begins the name of the snapshots that keep what a rejoin or an adoption overwrites.
-pub(crate) const UNSHIPPED_PREFIX: &str = "unshipped-";
 
 impl State {
     /// A repair that is under way ends with it.
@@ -195,10 +193,12 @@ impl State {
     }
 
     pub(crate) fn remedy_for_half_adoption(&self, id: VolumeId) -> String {
-        let snapshots = self.tables.volumes[&id].history().snapshots.values();
-        match snapshots.rev().find(|snapshot| snapshot.name.starts_with(UNSHIPPED_PREFIX)) {
-            Some(snapshot) => format!("roll it back to its snapshot {}", snapshot.name),
-            None => "delete it, or roll it back to any snapshot: the one from before its adoption is gone".into(),
+        match self.tables.volumes[&id].history().snapshots.values().next_back() {
+            Some(newest) => format!(
+                "roll it back to its newest snapshot, {}; only the one that its adoption took has all earlier writes",
+                newest.name
+            ),
+            None => "delete it: it has no snapshot to return to".into(),
         }
     }
 

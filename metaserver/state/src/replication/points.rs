@@ -1,6 +1,6 @@
 //! Taking and dropping recovery points, and returning volumes to them.
 
-use crate::machine::{Parent, Point, ReplicatedGroup, State, UNSHIPPED_PREFIX, conflict};
+use crate::machine::{Parent, Point, ReplicatedGroup, State, conflict};
 use levee_probe::mutant;
 use levee_proto::api::{MAX_POINTS, POINT_PREFIX, Problem, SnapshotName, SnapshotState, snapshot_uuid};
 use levee_proto::{Version, View, VolumeId};
@@ -44,7 +44,7 @@ impl State {
     ) -> Result<(String, Planned), Problem> {
         let is_free =
             |name: &String| volumes.iter().all(|(_, id)| self.tables.volumes[id].history().named(name).is_none());
-        let name = (1_u32..).map(|number| format!("{UNSHIPPED_PREFIX}{number}")).find(is_free).unwrap_or_default();
+        let name = (1_u32..).map(|number| format!("unshipped-{number}")).find(is_free).unwrap_or_default();
         Ok((name.clone(), self.plan_snapshots(id, volumes, Some(name))?))
     }
 

@@ -357,7 +357,10 @@ fn half_an_adopted_volume_is_unusable_until_it_is_rolled_back() {
     site.state.apply(&on(AdoptVolumes(vec!["w".into()]))).unwrap();
     assert_eq!(site.state.apply(&on(PromoteGroup { force: true, content: None })).unwrap().volumes, ["v"]);
     site.state.check().unwrap();
-    assert_refused(site.state.admit_request("w", Operation::Attach), "roll it back to its snapshot unshipped-1");
+    assert_refused(
+        site.state.admit_request("w", Operation::Attach),
+        "roll it back to its newest snapshot, unshipped-1",
+    );
     let mut without = site.state.clone();
     without.apply(&DeleteSnapshot(SnapshotName::parse("w@unshipped-1").unwrap())).unwrap();
     assert_refused(without.admit_request("w", Operation::Attach), "delete it");
