@@ -19,6 +19,8 @@ from framework.sites import joined
 
 DAEMONS = ["meta-1", "node-1"]
 GROUPS = 40
+# A retry can be the first use of a route or a status. Their number is fixed, unless a route contains an id.
+BY_ROUTE = re.compile(r'levee_meta_requests_total\{method="[A-Z]+",route="/v1/[a-z_/{}-]+",status="\d+"\}')
 # For the allocator's pages, and for the ring of recent changes, which fills up.
 MEMORY_SLACK_KIB = 8 << 10
 
@@ -31,7 +33,7 @@ def series(site):
     urls = [f"https://127.0.0.1:{port}{path}" for path in ("/metrics", "/v1/nodes/1/daemon/metrics")]
     texts = [urlopen(Request(url, headers=headers), context=trusting).read().decode() for url in urls]
     lines = [line for text in texts for line in text.splitlines()]
-    return {line.rpartition(" ")[0] for line in lines if not line.startswith("#")}
+    return {line.rpartition(" ")[0] for line in lines if not line.startswith("#") and not BY_ROUTE.match(line)}
 
 
 def footprint(site):
