@@ -38,9 +38,10 @@ const send = (method, path, body) =>
 const find = (path) => get(path).catch((error) => (error.status === 404 ? null : Promise.reject(error)));
 
 const onePage = (path, after = "") =>
-  get(`${path}?limit=${MAX_ITEMS}${after && `&after=${encodeURIComponent(after)}`}`);
+  get(`${path}${path.includes("?") ? "&" : "?"}limit=${MAX_ITEMS}${after && `&after=${encodeURIComponent(after)}`}`);
 
-async function all(path) {
+// `isComplete` is false if the list has more than MAX_PAGES pages.
+async function scan(path) {
   const items = [];
   let next = "";
   for (let i = 0; i < MAX_PAGES && next !== undefined; i += 1) {
@@ -48,8 +49,12 @@ async function all(path) {
     items.push(...answer.items);
     next = answer.next ?? undefined;
   }
-  return items;
+  return { items, isComplete: next === undefined };
 }
+
+const all = async (path) => (await scan(path)).items;
+const volumePath = (name) => `/v1/volumes/${encodeURIComponent(name)}`;
+const schedulePath = (name) => `/v1/schedules/${encodeURIComponent(name)}`;
 
 const log = { events: [], next: 0 };
 

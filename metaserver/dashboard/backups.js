@@ -20,22 +20,27 @@ const scheduleTag = (word, schedule) => tag(word, scheduleState(schedule).colour
 const backedUpText = (time, { backup }) => momentOr(backup ? "never" : "snapshots only")(time);
 
 const SCHEDULE_COLUMNS = [
-  { head: "Schedule", css: ".name", by: (schedule) => schedule.name },
+  { head: "Schedule", css: ".name", by: (schedule) => schedule.name, show: scheduleLink },
   { head: "State", css: ".state", by: (schedule) => scheduleState(schedule).word, show: scheduleTag },
-  { head: "Volumes", css: ".wide", by: (schedule) => schedule.volumes.join(", ") },
+  { head: "Volumes", css: ".text.wide", by: (schedule) => schedule.volumes.join(", ") },
   { head: "At (UTC)", css: ".wide", by: (schedule) => schedule.at },
-  { head: "Keeps", css: ".wide", by: (schedule) => keptText(schedule.keep) },
+  { head: "Keeps", css: ".text.wide.extra", by: (schedule) => keptText(schedule.keep) },
   { head: "Next run", css: ".time.wide", by: (schedule) => schedule.next_run_at ?? "", show: momentOr("never") },
-  { head: "Backed up", css: ".time.wide", by: (schedule) => schedule.backed_up_at ?? "", show: backedUpText },
+  { head: "Backed up", css: ".time.wide.extra", by: (one) => one.backed_up_at ?? "", show: backedUpText },
 ];
 
 const LAST_BACKUP_COLUMNS = [
   { head: "Volume", css: ".name", by: (volume) => volume.name, show: volumeLink },
   { head: "Last backup", css: ".time", by: (volume) => volume.last_backup?.taken_at ?? "", show: momentOr("none") },
-  { head: "Snapshot", css: ".wide", by: (volume) => volume.last_backup?.snapshot ?? "" },
+  { head: "Snapshot", css: ".text.wide", by: (volume) => volume.last_backup?.snapshot ?? "" },
 ];
 
 const lastBackupFact = (last) => (last ? `snapshot ${last.snapshot}, taken ${moment(last.taken_at)}` : "none recorded");
+
+function scheduleTable(route, schedules) {
+  const empty = "No schedules. `levee schedule create NAME VOLUME --at @daily --keep-daily 7` creates one.";
+  return table(route, "Schedules", SCHEDULE_COLUMNS, schedules, { why: (one) => scheduleState(one).why, empty });
+}
 
 const backupsPage = {
   title: () => "Schedules and backups",
@@ -44,9 +49,10 @@ const backupsPage = {
     const [schedules, volumes] = await Promise.all([get("/v1/schedules"), onePage("/v1/volumes", after)]);
     return { schedules: schedules.items, volumes };
   },
+  actions: () => [{ label: "Create schedule", ask: askCreateSchedule }],
   show: ({ schedules, volumes }, route) => [
-    section("Schedules", table(route, "Schedules", SCHEDULE_COLUMNS, schedules, (one) => scheduleState(one).why)),
-    section("Last backups", table(route, "Last backups", LAST_BACKUP_COLUMNS, volumes.items)),
+    section("Schedules", scheduleTable(route, schedules)),
+    section("Last backups", table(route, "Last backups", LAST_BACKUP_COLUMNS, volumes.items, { empty: NO_VOLUMES })),
     paging(route, "volume", volumes.items, volumes.next),
   ],
 };

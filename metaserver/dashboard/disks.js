@@ -8,14 +8,16 @@ const diskLoad = (disk) => (disk.status.includes("unreachable") ? undefined : di
 const DISK_COLUMNS = [
   { head: "Disk", css: ".short", by: (disk) => disk.id, show: diskLink },
   { head: "Node", css: ".name", by: (disk) => nodeOf(disk.node), show: nodeLink },
+  { head: "Path", css: ".text.wide", by: (disk) => disk.path },
+  { head: "Class", css: ".short.wide", by: (disk) => disk.class },
   { head: "State", css: ".state", by: (disk) => disk.status, show: (_, disk) => stateTag(disk, diskState(disk)) },
   { head: "Used", css: ".n.used", by: usedPercent, show: orDash(bar) },
   { head: "Size", css: ".n.wide", by: (disk) => disk.capacity, show: size },
-  { head: "Copies", css: ".n.wide", by: (disk) => disk.replicas, show: count },
-  ...loadColumns(diskLoad).map((column) => ({ ...column, css: ".n.wide" })),
+  { head: "Copies", css: ".n.short.wide.extra", by: (disk) => disk.replicas, show: count },
+  ...loadColumns(diskLoad).map((column) => ({ ...column, css: ".n.wide.extra" })),
 ];
 
-const diskTable = (route, disks) => table(route, "Disks", DISK_COLUMNS, disks, (disk) => diskState(disk).why);
+const diskTable = (route, disks) => table(route, "Disks", DISK_COLUMNS, disks, { why: (disk) => diskState(disk).why });
 
 const disksPage = {
   title: () => "Disks",
@@ -23,16 +25,20 @@ const disksPage = {
   show: (disks, route) => [filters(route, disks), section(null, diskTable(route, filtered(route, disks)))],
 };
 
+function usedFact(disk) {
+  const percent = usedPercent(disk);
+  return percent === undefined ? "unknown" : [bar(percent), `, ${size(disk.used)}`];
+}
+
 function diskFacts(disk) {
   const load = diskLoad(disk);
-  const used = usedPercent(disk);
   return facts([
     ["State", stateFact(disk, diskState(disk))],
     ["Node", nodeLink(nodeOf(disk.node))],
     ["Path", el("code", disk.path)],
     ["Class", disk.class],
     ["Size", size(disk.capacity)],
-    ["Used", used === undefined ? "unknown" : [bar(used), `, ${size(disk.used)}`]],
+    ["Used", usedFact(disk)],
     ["Copies", count(disk.replicas)],
     ["Load", load && `${count(requests(load))} IOPS, ${perSecond(bytes(load))}, copying included`],
     ["Oldest request", load && disk.load.oldest_io_us ? `${micros(disk.load.oldest_io_us)} old` : null],

@@ -28,6 +28,12 @@ function sameAttributes(old, next) {
   for (const { name, value } of next.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
 }
 
+// Text that is being typed survives a refresh, unless the page has a new value for the field.
+function sameInput(old, next) {
+  if (old.defaultValue !== next.defaultValue) old.value = next.value;
+  Object.assign(old, { checked: next.checked, indeterminate: next.indeterminate });
+}
+
 // Gives `old` the children of `next`, and touches only what differs: what is selected or scrolled stays so.
 function patch(old, next) {
   const before = [...old.childNodes];
@@ -37,6 +43,7 @@ function patch(old, next) {
     if (!there) old.append(child);
     else if (there.nodeName !== child.nodeName) there.replaceWith(child);
     else if (child.nodeType !== Node.TEXT_NODE) {
+      if (child.nodeName === "INPUT") sameInput(there, child);
       sameAttributes(there, child);
       patch(there, child);
     } else if (there.data !== child.data) there.data = child.data;
@@ -44,12 +51,11 @@ function patch(old, next) {
   before.slice(after.length).forEach((child) => child.remove());
 }
 
-// Rows change places: the focus follows its link.
+// Rows change places: the focus follows its link or checkbox.
 function fill(element, children) {
   const focused = document.activeElement;
-  const target = element.contains(focused) ? focused.getAttribute("href") : null;
+  const key = element.contains(focused) && ["href", "id"].find((name) => focused.hasAttribute(name));
+  const target = key && `[${key}="${CSS.escape(focused.getAttribute(key))}"]`;
   patch(element, el("div", children));
-  if (target && (document.activeElement !== focused || focused.getAttribute("href") !== target)) {
-    element.querySelector(`a[href="${CSS.escape(target)}"]`)?.focus({ preventScroll: true });
-  }
+  if (target && !document.activeElement.matches(target)) element.querySelector(target)?.focus({ preventScroll: true });
 }

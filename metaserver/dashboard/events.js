@@ -19,13 +19,11 @@ const eventsPage = {
   title: () => "Events",
   load: newestEvents,
   show(events, route) {
-    const wanted = route.query.get("severity");
-    const choice = (text, severity) => set(change(route, text, { severity }), { "aria-current": severity === wanted });
-    const choices = [choice("all", null), choice("warnings and errors", "warning")];
-    const shown = wanted ? events.filter((event) => event.severity !== "info") : events;
+    const severe = route.query.get("severity") ? events.filter((event) => event.severity !== "info") : events;
+    const choices = choiceLinks(route, "severity", [["all", null], ["warnings and errors", "warning"]]);
     return [
-      set(el("nav.filters", choices), { "aria-label": "Filter by severity" }),
-      section(null, eventList(shown)),
+      el("div.toolbar", choices, logFilter(route)),
+      section(null, eventList(filteredLog(route, severe, ({ kind, subject, text }) => `${kind} ${subject} ${text}`))),
       el("p.quiet", `From the newest ${MAX_ITEMS} events. `, el("code", "levee events"), " shows older ones."),
     ];
   },

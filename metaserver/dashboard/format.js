@@ -21,6 +21,21 @@ function parseSize(text) {
   return bytes;
 }
 
+// The inverse of `parseSize`, without rounding.
+function exactSize(bytes) {
+  const unit = [4, 3, 2].find((unit) => bytes % 1024 ** unit === 0) ?? 1;
+  return `${bytes / 1024 ** unit}${UNITS[unit][0]}`;
+}
+
+function parseCount(text) {
+  if (!/^\d{1,9}$/.test(text.trim())) throw new Error(`“${text}” is not a whole number of up to nine digits`);
+  return Number(text);
+}
+
+// An empty field is left out of the request.
+const parseOptional = (parse, text) => (text.trim() ? parse(text) : undefined);
+const sum = (numbers) => numbers.reduce((total, n) => total + n, 0);
+
 function count(n) {
   if (n < 10000) return String(n);
   return n < 1e7 ? `${Math.round(n / 1000)} k` : `${Math.round(n / 1e6)} M`;

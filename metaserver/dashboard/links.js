@@ -12,6 +12,7 @@ const volumeLink = (name) => link(name, "volumes", name);
 const nodeLink = (name) => link(name, "nodes", name);
 const diskLink = (id) => link(`disk ${id}`, "disks", id);
 const snapshotLink = (name) => link(name, "snapshots", name);
+const scheduleLink = (name) => link(name, "backups", name);
 const nodeOf = (id) => known.nodes.find((node) => node.id === id)?.name ?? `node ${id}`;
 
 // Begins the subject of a replication group's events and conditions.
@@ -21,7 +22,7 @@ const GROUP_SUBJECT = "replication/";
 function subjectLink({ kind, subject }) {
   if (kind === "volume") return volumeLink(subject);
   if (kind === "snapshot" && subject.includes("@")) return snapshotLink(subject);
-  if (kind === "snapshot") return link(subject, "backups");
+  if (kind === "snapshot") return scheduleLink(subject);
   if (kind === "cluster" && subject.startsWith(GROUP_SUBJECT)) return link(subject, "replication");
   if (kind === "disk" && subject !== "all") return diskLink(subject);
   if (known.nodes.some((node) => node.name === subject)) return nodeLink(subject);

@@ -4,12 +4,16 @@ const EVERY_MS = 2000;
 const LISTS = {
   volumes: volumesPage, nodes: nodesPage, disks: disksPage,
   snapshots: snapshotsPage, images: imagesPage, trash: trashPage, events: eventsPage, projects: projectsPage,
-  backups: backupsPage, replication: replicationPage,
+  backups: backupsPage, replication: replicationPage, audit: auditPage,
 };
-const THINGS = { volumes: volumePage, nodes: nodePage, disks: diskPage, snapshots: snapshotPage, search: searchPage };
+const THINGS = {
+  volumes: volumePage, nodes: nodePage, disks: diskPage, snapshots: snapshotPage, search: searchPage,
+  backups: schedulePage,
+};
 
 // `path`: what is shown; `entry`: its place in the browser's history; `scrolled`: how far each of these was.
-const shown = { path: null, entry: null, scrolled: new Map(), at: null };
+// `route` and `seen`: the arguments of the last `show`.
+const shown = { path: null, entry: null, scrolled: new Map(), at: null, route: null, seen: null };
 
 // `#/volumes/vm1?sort=name`
 function routeOf(hash) {
@@ -21,6 +25,8 @@ function routeOf(hash) {
 }
 
 function show(route, seen) {
+  Object.assign(shown, { route, seen });
+  if (shown.path !== route.path) selection.clear();
   const title = route.page.title(route);
   const content = route.page.show(seen, route).filter(Boolean);
   byId("title").textContent = title;
@@ -28,7 +34,7 @@ function show(route, seen) {
   fill(byId("health"), [healthLink()]);
   offer(route.page.actions?.(seen, route) ?? [], round);
   for (const page of byId("pages").children) {
-    page.hidden = isClosed(page.hash.slice(2));
+    page.hidden = isClosed(page.hash.slice(2)) || (page.hash === "#/audit" && !isClusterAdmin());
     const isIt = page.hash === `#/${route.kind}`;
     isIt ? page.setAttribute("aria-current", "page") : page.removeAttribute("aria-current");
   }
@@ -61,7 +67,7 @@ async function round() {
     Object.assign(known, { health, conditions: health.conditions, nodes, cluster });
     show(route, seen);
     shown.at = Date.now();
-    byId("freshness").textContent = clock(shown.at);
+    byId("freshness").textContent = `Updated at ${clock(shown.at)}`;
     banner.hidden = true;
   } catch (error) {
     if (error.status === 401) return askForLogin(error);
@@ -95,7 +101,17 @@ addEventListener("hashchange", () => {
   enter();
   round();
 });
-narrow.addEventListener("change", round);
+for (const width of [narrow, medium]) width.addEventListener("change", round);
+byId("content").addEventListener("change", ({ target }) => {
+  if (target.type !== "checkbox") return;
+  select(target);
+  show(shown.route, shown.seen);
+});
+byId("content").addEventListener("submit", (event) => {
+  event.preventDefault();
+  const fields = [...new FormData(event.target)].map(([name, value]) => [name, value.trim() || null]);
+  location.hash = withQuery(shown.route, { ...Object.fromEntries(fields), before: null });
+});
 document.addEventListener("visibilitychange", () => document.hidden || round());
 byId("skip").addEventListener("click", (event) => {
   event.preventDefault();

@@ -7,6 +7,18 @@ const tile = (title, value, note) => el("li", el("span", title), el("b", value),
 const classTile = ({ class: name, used, reported }) =>
   tile(`${name.toUpperCase()} used`, `${percentOf(used, reported)} %`, `${size(used)} of ${size(reported)}`);
 
+// The API counts volumes only in this summary; listing them all at each refresh would be too slow.
+function volumesTile() {
+  const [, volumes, attached] = /(\d+) volumes?, (\d+) attached/.exec(known.health.summary) ?? [];
+  return volumes ? tile("Volumes", volumes, `${attached} attached`) : null;
+}
+
+function roomTile({ bytes, copies, has_spare_node: hasSpare }) {
+  const spare = hasSpare ? " and a spare node" : "";
+  const why = bytes === 0 && !hasSpare ? ": too few nodes are up and have free space" : "";
+  return tile("Room for data", size(bytes), `with ${plural(copies, "copy", "copies")}${spare}${why}`);
+}
+
 function tiles({ capacity, disks, load }) {
   const { nodes } = known;
   const { guests } = load;
@@ -16,10 +28,12 @@ function tiles({ capacity, disks, load }) {
   return el("ul.tiles", [
     tile("Nodes", `${up} of ${nodes.length}`, "up"),
     tile("Disks", `${serving} of ${disks.length}`, "in service"),
+    volumesTile(),
     tile("Used", `${percentOf(used, reported)} %`, `${size(used)} of ${size(reported)}`),
     ...(capacity.classes?.length > 1 ? capacity.classes.map(classTile) : []),
+    capacity.room ? roomTile(capacity.room) : null,
     tile("Provisioned", size(provisioned), provisionable ? `of ${size(provisionable)}` : "no limit"),
-    tile("IOPS", count(requests(guests)), `${count(guests.reads)} reads, ${count(guests.writes)} writes`),
+    tile("IOPS", count(requests(guests)), `${count(guests.writes)} writes`),
     tile("Throughput", perSecond(bytes(guests)), `${perSecond(guests.write_bytes)} written`),
   ]);
 }
@@ -27,7 +41,7 @@ function tiles({ capacity, disks, load }) {
 function loadCharts({ moments, volumes }) {
   const of = volumes.length < HISTORY_VOLUMES ? "all volumes" : `the ${HISTORY_VOLUMES} busiest volumes`;
   const at = (i, key) => volumes.map(({ points }) => points[i]?.[key] ?? 0);
-  const iops = moments.map((_, i) => at(i, "requests").reduce((sum, n) => sum + n, 0));
+  const iops = moments.map((_, i) => sum(at(i, "requests")));
   const slowest = moments.map((_, i) => Math.max(0, ...at(i, "p99_us")) || null);
   return el(
     "div.pair",
@@ -62,7 +76,8 @@ function membersSection(route, { leader, items: members }) {
     { head: "State", by: ({ alive }) => (alive ? "up" : "unreachable"), show: memberTag },
     { head: "Role", css: ".short", by: (member) => (member.id === leader ? "leader" : member.role) },
   ];
-  return section("Meta servers", table(route, "Meta servers", columns, members, (member) => memberState(member).why));
+  const why = (member) => memberState(member).why;
+  return section("Meta servers", table(route, "Meta servers", columns, members, { why }));
 }
 
 const overviewPage = {

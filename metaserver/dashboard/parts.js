@@ -8,9 +8,13 @@ function facts(pairs) {
   return el("dl", given.map(([name, value]) => [el("dt", name), el("dd", value)]));
 }
 
+const labelsOf = (thing) => Object.entries(thing.labels ?? {}).map((label) => label.join("="));
+const commaSeparated = (parts) => parts.map((part, i) => [i ? ", " : "", part]);
+const labelLinks = (thing) => commaSeparated(labelsOf(thing).map((label) => link(label, "search", label)));
+
 // What a user has set on a volume or a snapshot.
-const labelFacts = (thing) => [
-  ["Labels", thing.labels && Object.entries(thing.labels).map((label) => label.join("=")).join(", ")],
+const labelFacts = (thing, labels = labelsOf(thing).join(", ")) => [
+  ["Labels", thing.labels && labels],
   ["Protection", thing.protected && "cannot be deleted"],
 ];
 

@@ -33,7 +33,7 @@ function redundancyFacts(redundancy) {
 
 // Nodes that are drained, and disks that are drained or dead by themselves.
 function drainFacts(disks) {
-  const left = (its) => plural(its.reduce((sum, disk) => sum + disk.replicas, 0), "copy", "copies");
+  const left = (its) => plural(sum(its.map((disk) => disk.replicas)), "copy", "copies");
   const nodes = known.nodes.filter((node) => node.draining);
   const alone = disks.filter((disk) => disk.state !== "in-service" && !nodes.some((node) => node.id === disk.node));
   const disksOf = (node) => disks.filter((disk) => disk.node === node.id);

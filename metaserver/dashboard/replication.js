@@ -5,7 +5,7 @@ function groupState({ name, status, problem }) {
 }
 
 const lagText = (ms) => duration(ms / 1000);
-const memberLinks = (_, { volumes }) => volumes.map((name, i) => [i ? ", " : "", volumeLink(name)]);
+const memberLinks = (_, { volumes }) => commaSeparated(volumes.map(volumeLink));
 const groupTag = (_, group) => stateTag(group, groupState(group));
 
 const GROUP_COLUMNS = [
@@ -20,11 +20,16 @@ const GROUP_COLUMNS = [
 
 const replicationFact = ({ group, role }) => [link(group, "replication"), `, ${role}`];
 
+function groupTable(route, groups) {
+  const empty = "No replication groups. `levee replication create GROUP VOLUME --peer HOST:PORT` creates one.";
+  return table(route, "Replication groups", GROUP_COLUMNS, groups, { why: (group) => groupState(group).why, empty });
+}
+
 const replicationPage = {
   title: () => "Replication",
   load: (route) => onePage("/v1/replication-groups", route.query.get("after") ?? ""),
   show: ({ items, next }, route) => [
-    section(null, table(route, "Replication groups", GROUP_COLUMNS, items, (group) => groupState(group).why)),
+    section(null, groupTable(route, items)),
     paging(route, "group", items, next),
   ],
 };

@@ -5,11 +5,13 @@
 const REASON_KEY = "levee-logout-reason";
 
 const mayOperate = () => ["operator", "admin"].includes(known.session?.role);
+const isClusterAdmin = () => known.session?.role === "admin" && !isConfined();
 const needsLogin = () => !byId("login").hidden;
 
 function beginSession(session) {
   known.session = session;
   byId("user").textContent = `${session.name} (${session.role}${isConfined() ? ` in ${session.project}` : ""})`;
+  byId("user").title = byId("user").textContent;
   byId("account").hidden = !savedToken();
   // A link cannot carry the token.
   for (const raw of document.querySelectorAll("footer a")) raw.hidden = Boolean(savedToken());

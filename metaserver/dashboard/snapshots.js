@@ -19,7 +19,12 @@ const IMAGE_COLUMNS = [
   { head: "Clones", css: ".n.wide", by: (snapshot) => snapshot.clones },
 ];
 
-const snapshotTable = (route, snapshots) => table(route, "Snapshots", SNAPSHOT_COLUMNS, snapshots);
+function snapshotTable(route, snapshots, volume = "VOLUME") {
+  const hint = volume.includes("@") ? "" : ` \`levee snapshot create ${volume}@NAME\` takes one.`;
+  return table(route, "Snapshots", SNAPSHOT_COLUMNS, snapshots, { empty: `No snapshots.${hint}` });
+}
+
+const NO_IMAGES = "No images. `levee image import FILE NAME` imports one.";
 
 const snapshotsPage = {
   title: () => "Snapshots",
@@ -33,8 +38,9 @@ const snapshotsPage = {
 const imagesPage = {
   title: () => "Images",
   load: (route) => onePage("/v1/images", route.query.get("after") ?? ""),
+  actions: ({ items }) => [items.length && imageAction()],
   show: ({ items, next }, route) => [
-    section(null, table(route, "Images", IMAGE_COLUMNS, items)),
+    section(null, table(route, "Images", IMAGE_COLUMNS, items, { empty: NO_IMAGES })),
     paging(route, "image", items, next),
   ],
 };

@@ -19,13 +19,18 @@ function diskState(disk) {
   return stateOf(conditionOf("disk", disk.id) ?? ofNode, disk.reason, disk.status === "in service");
 }
 
+const isStranded = (volume) => volume.status.startsWith("its node is down");
+const INCOMPLETE_ANCESTOR = "The image or snapshot that it was cloned from has missing, damaged or unconfirmed copies.";
+
 function volumeState(volume) {
   const { status, attachment } = volume;
   const report = attachment?.report;
-  const ofNode = status === "its node is down" ? conditionOf("node", attachment.node_name) : null;
+  const ofNode = isStranded(volume) ? conditionOf("node", attachment.node_name) : null;
   const condition = conditionOf("volume", volume.name) ?? ofNode;
   const behind = report?.degraded[0]?.behind[0];
   const degraded = volume.redundancy?.degraded_chunks;
+  const inherits = volume.redundancy?.ancestor_incomplete && !degraded && !COLOURS[condition?.severity];
+  if (inherits) return { colour: "warn", why: INCOMPLETE_ANCESTOR };
   if (condition || !degraded) return stateOf(condition, report?.detail, status.startsWith("serving"));
   const cause = behind ? ` Disk ${behind.disk} of ${nodeOf(behind.node)}: ${behind.doing}.` : "";
   return { colour: "warn", why: `${plural(degraded, "chunk is", "chunks are")} degraded.${cause}` };

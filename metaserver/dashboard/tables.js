@@ -9,9 +9,11 @@ function withQuery(route, changes) {
 const change = (route, text, changes) => set(el("a", text), { href: withQuery(route, changes) });
 const keyOf = ({ head }) => head.toLowerCase().replaceAll(" ", "-");
 const isFigure = ({ css = "" }) => css.split(".").includes("n");
-// Columns that are `wide` have no place on a narrow screen.
-const narrow = matchMedia("(max-width: 700px)");
-const hasPlace = ({ css = "" }) => !narrow.matches || !css.includes(".wide");
+// Columns that are `wide` have no place on a narrow screen, and `extra` ones none on a medium one.
+const narrow = matchMedia("(max-width: 900px)");
+const medium = matchMedia("(max-width: 1200px)");
+const hasPlace = ({ css = "" }) =>
+  !(narrow.matches && css.includes(".wide")) && !(medium.matches && css.includes(".extra"));
 
 function compare(a = -1, b = -1) {
   return typeof a === "string" ? a.localeCompare(b, undefined, { numeric: true }) : a - b;
@@ -19,13 +21,14 @@ function compare(a = -1, b = -1) {
 
 function sorted(route, items, columns) {
   const wanted = route.query.get("sort") ?? "";
-  const column = columns.find((column) => wanted.replace(/^-/, "") === keyOf(column));
+  const column = wanted && columns.find((column) => wanted.replace(/^-/, "") === keyOf(column));
   const sign = wanted.startsWith("-") ? -1 : 1;
   return column ? [...items].sort((a, b) => sign * compare(column.by(a), column.by(b))) : items;
 }
 
 // Figures begin with the largest, names with the first; the second time it is the other way round.
 function columnHead(route, column) {
+  if (column.control) return el(`td${column.css}`, column.control);
   const key = keyOf(column);
   const [first, other] = isFigure(column) ? [`-${key}`, key] : [key, `-${key}`];
   const wanted = route.query.get("sort");
@@ -35,9 +38,9 @@ function columnHead(route, column) {
 }
 
 // Columns: `by(item)` is the value, by which the table can be sorted; `show(value, item)` what the cell has of it.
-// `why(item)`: a line below the row.
-function table(route, name, columns, items, why = () => null) {
-  if (!items.length) return el("p.quiet", "None.");
+// `why(item)`: a line below the row. `empty`: the text that replaces a table without rows.
+function table(route, name, columns, items, { why = () => null, empty = "None." } = {}) {
+  if (!items.length) return el("p.quiet", prose(empty));
   const visible = columns.filter(hasPlace);
   const cell = (item) => ({ css = "", by, show = (value) => value }) => el(`td${css}`, show(by(item), item));
   const rows = sorted(route, items, columns).flatMap((item) => {
@@ -58,20 +61,42 @@ const loadColumns = (loadOf) => [
   { head: "Throughput", css: ".n.wide", by: (item) => loadOf(item) && bytes(loadOf(item)), show: orDash(perSecond) },
 ];
 
+// Links that set one parameter of the address. `choices`: pairs of a text and a value, which is null for all.
+function choiceLinks(route, name, choices) {
+  const choice = ([text, value]) =>
+    set(change(route, text, { [name]: value, before: null }), { "aria-current": value === route.query.get(name) });
+  return set(el("nav.filters", choices.map(choice)), { "aria-label": `Filter by ${name}` });
+}
+
 // Links that show only what is in one state.
 function filters(route, items) {
   const wanted = route.query.get("state");
   const counts = new Map(wanted ? [[wanted, 0]] : []);
   for (const word of items.flatMap((item) => wordsOf(item.status))) counts.set(word, (counts.get(word) ?? 0) + 1);
-  const choice = (text, state) => set(change(route, text, { state }), { "aria-current": state === wanted });
-  const states = [...counts].sort().map(([word, n]) => choice(`${word} (${n})`, word));
-  const name = { "aria-label": "Filter by state" };
-  return set(el("nav.filters", choice(`all (${items.length})`, null), states), name);
+  const states = [...counts].sort().map(([word, n]) => [`${word} (${n})`, word]);
+  return choiceLinks(route, "state", [[`all (${items.length})`, null], ...states]);
 }
 
 function filtered(route, items) {
   const wanted = route.query.get("state");
   return wanted ? items.filter((item) => wordsOf(item.status).includes(wanted)) : items;
+}
+
+// Filters a log by text and local date. main.js puts the submitted fields into the address.
+function logFilter(route) {
+  const field = (name, label, type) =>
+    el("label", label, " ", set(el("input"), { name, type, value: route.query.get(name) ?? "", autocomplete: "off" }));
+  const fields = [field("text", "Text", "search"), field("from", "From", "date"), field("to", "To", "date")];
+  return set(el("form.filters", fields, el("button", "Filter")), { "aria-label": "Filter by text and date" });
+}
+
+// The entries within the dates whose `textOf(entry)` contains every word.
+function filteredLog({ query }, entries, textOf) {
+  const words = (query.get("text") ?? "").toLowerCase().split(" ").filter(Boolean);
+  const [from, to] = [query.get("from"), query.get("to")];
+  const isWithin = (day) => (!from || day >= from) && (!to || day <= to);
+  const dated = from || to ? entries.filter(({ time }) => isWithin(moment(time).slice(0, 10))) : entries;
+  return dated.filter((entry) => words.every((word) => textOf(entry).toLowerCase().includes(word)));
 }
 
 // Says what a page of a long list covers, and leads to the others.

@@ -7,6 +7,8 @@ const TRASH_COLUMNS = [
   { head: "Size", css: ".n.wide", by: (volume) => volume.size, show: size },
 ];
 
+const EMPTY_TRASH = "The trash is empty. `levee volume delete NAME` moves a volume here.";
+
 function askUndelete(volumes) {
   const choices = volumes.map(({ id, name, deleted_at: at }) => [id, `${name}, deleted ${moment(at)}`]).reverse();
   return {
@@ -25,7 +27,7 @@ const trashPage = {
   load: (route) => onePage("/v1/trash", route.query.get("after") ?? ""),
   actions: ({ items }) => [items.length && { label: "Undelete", ask: () => askUndelete(items) }],
   show: ({ items, next }, route) => [
-    section(null, table(route, "Deleted volumes", TRASH_COLUMNS, items)),
+    section(null, table(route, "Deleted volumes", TRASH_COLUMNS, items, { empty: EMPTY_TRASH })),
     paging(route, "volume", items, next),
   ],
 };

@@ -7,10 +7,11 @@ function timeFact(parts) {
 }
 
 function guestFact(report) {
-  const { process, seconds, refused, last_refusal: why } = report.front_end;
+  if (report.outdated) return "unknown, because its node is down";
+  const { guest: name, process, seconds, refused, last_refusal: why } = report.front_end;
   const since = guest(report) === "none" ? "" : ` for ${duration(seconds)}${process ? `, process ${process}` : ""}`;
   const others = refused ? `; ${plural(refused, "connection")} refused, the last because ${why}` : "";
-  return `${guest(report)}${since}${others}`;
+  return `${name ? `${name}, ` : ""}${guest(report)}${since}${others}`;
 }
 
 const changeFact = ({ chunks_left: left, paused }) => `chunks left: ${left}${paused ? `; paused: ${paused}` : ""}`;
@@ -47,7 +48,13 @@ function copiesFact({ copies, min_copies, redundancy: known }) {
   const kinds = ["degraded", "damaged", "crowded"].filter((kind) => known[`${kind}_chunks`]);
   const flaws = kinds.map((kind) => `${count(known[`${kind}_chunks`])} of ${plural(known.chunks, "chunk")} ${kind}`);
   if (known.unconfirmed) flaws.push("not confirmed to be complete");
+  if (known.ancestor_incomplete) flaws.push("inherited data is not fully redundant");
   return `${wanted}; ${flaws.join(", ") || "all up to date"}`;
+}
+
+function failoverFact({ failover, attachment }) {
+  const policy = { none: "none: it waits for its node", any: "to any node" }[failover ?? "none"] ?? `to ${failover}`;
+  return attachment?.home ? [`${policy}; it has failed over from `, nodeLink(attachment.home)] : policy;
 }
 
 function parentFact({ volume, snapshot }) {
@@ -65,21 +72,24 @@ function throttledFact({ requests, total_ms: ms, percent }) {
 }
 
 function volumeFacts(volume) {
-  const { attachment, parent, job } = volume;
+  const { attachment, parent, job, space } = volume;
   const report = reportOf(volume);
   const load = report?.load.p50_us ? report.load : null;
   return facts([
     ["State", stateFact(volume, volumeState(volume))],
     ["Size", `${size(volume.size)}, ${plural(volume.chunks, "chunk")} allocated`],
+    ["Used", space && `${size(space.stored)} with its snapshots, ${size(space.on_disks)} on disks`],
+    ["Deleted parents", space?.deleted_parents ? `${size(space.deleted_parents)}, shared by their clones` : null],
     ["Copies", copiesFact(volume)],
     ["Attached to", attachment ? nodeLink(attachment.node_name) : "no node"],
+    ["Failover", failoverFact(volume)],
     ["Socket", report?.socket && el("code", report.socket)],
     ["Guest", report && guestFact(report)],
     ["Latency", load && `p50 ${micros(load.p50_us)}, p99 ${micros(load.p99_us)}`],
     ["Average request", load && timeFact(load.parts)],
     ["Last backup", volume.read_only ? null : lastBackupFact(volume.last_backup)],
     ["Replication group", volume.replication && replicationFact(volume.replication)],
-    ...labelFacts(volume),
+    ...labelFacts(volume, labelLinks(volume)),
     ["Encryption", { encrypted: "AES-256-XTS", "key-deleted": "unreadable: its key was deleted" }[volume.encryption]],
     ["Type", volume.qos?.volume_type],
     ["I/O limits", limitsFact(volume.qos?.limits)],
@@ -165,14 +175,14 @@ const volumePage = {
   async load({ name }) {
     const of = encodeURIComponent(name);
     const [volume, history, snapshots, events] = await Promise.all([
-      find(`/v1/volumes/${of}`),
+      find(`/v1/volumes/${of}?space=true`),
       get(`/v1/history?limit=${MAX_ITEMS}`),
       find(`/v1/snapshots?limit=${MAX_ITEMS}&volume=${of}`),
       newestEvents(),
     ]);
     return { volume, history, snapshots: snapshots?.items ?? [], events };
   },
-  actions: ({ volume }) => volumeActions(volume),
+  actions: ({ volume, snapshots }) => volumeActions(volume, snapshots),
   show({ volume, history, snapshots, events }, route) {
     const { name } = route;
     const its = eventsOf(events, ({ kind, subject }) =>
@@ -184,7 +194,7 @@ const volumePage = {
       volumeCharts(history, name),
       behindSection(route, reportOf(volume)),
       iscsiSections(route, volume),
-      section("Snapshots", snapshotTable(route, snapshots)),
+      section("Snapshots", snapshotTable(route, snapshots, name)),
       its,
     ];
   },

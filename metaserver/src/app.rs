@@ -3,6 +3,7 @@
 use crate::args::Args;
 use crate::clock;
 use crate::keys::ProjectKeys;
+use crate::measurement::Meter;
 use crate::raft::Barrier;
 use crate::raft::Proposer;
 use crate::raft::{Contact, Directory, LogStore, Network, Raft, Replicated};
@@ -52,6 +53,7 @@ pub struct App {
     pub failovers: AtomicU64,
     /// The volumes that this leader does not fail over any more.
     pub held_failovers: Mutex<Vec<VolumeId>>,
+    pub space: Meter,
     observed: Mutex<Observed>,
     history: Mutex<History>,
     /// Why repair is suspended, if it is.
@@ -97,6 +99,7 @@ impl App {
             requests: Requests::default(),
             failovers: AtomicU64::default(),
             held_failovers: Mutex::default(),
+            space: Meter::default(),
             held: Mutex::default(),
             history: Mutex::default(),
             observed: Mutex::new(Observed::new(0, clock::moment(), policy.down_after)),

@@ -70,6 +70,21 @@ pub struct Args {
     #[arg(long, value_name = "HOST,...", value_delimiter = ',', value_parser = parse_api_name)]
     pub api_names: Vec<String>,
 
+    /// Also serve the dashboard and the API here, with the certificate of --dashboard-certificate
+    ///
+    /// Add its host name to --api-names. `levee` and the drivers keep using --listen.
+    #[arg(long, value_name = "HOST:PORT", value_parser = parse_listen)]
+    #[arg(requires_all = ["dashboard_certificate", "dashboard_key"])]
+    pub dashboard_listen: Option<String>,
+
+    /// Its certificate, followed by the intermediate ones, in PEM format; a renewed file needs no restart
+    #[arg(long, value_name = "FILE", requires = "dashboard_listen")]
+    pub dashboard_certificate: Option<PathBuf>,
+
+    /// The key of that certificate, in PEM format
+    #[arg(long, value_name = "FILE", requires = "dashboard_listen")]
+    pub dashboard_key: Option<PathBuf>,
+
     /// Also accept bearer tokens of the OpenID Connect provider with this issuer
     #[arg(long, value_name = "URL", requires_all = ["oidc_audience", "oidc_jwks"])]
     pub oidc_issuer: Option<String>,

@@ -145,6 +145,12 @@ pub const RELAY_WAIT: Duration = Duration::from_secs(600);
 pub const METER_PAUSE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(300));
 /// Within these, the pause is so many times as long as the last measurement took.
 pub const METER_REST: u32 = 20;
+/// How long a request waits for a measurement of volumes, before it uses the one before.
+pub const SPACE_WAIT: Duration = Duration::from_secs(1);
+/// The largest volumes, whose space has metrics.
+pub const MAX_SPACE_SERIES: usize = 10_000;
+/// Between two readings of the dashboard's certificate.
+pub const CERTIFICATE_RELOAD: Duration = Duration::from_secs(5);
 /// How long a node may take to say how much it has read and written.
 pub const IO_WAIT: Duration = Duration::from_secs(2);
 

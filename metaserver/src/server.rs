@@ -4,6 +4,7 @@ use crate::api;
 use crate::app::{App, Consensus, RaftWatch};
 use crate::args::Args;
 use crate::clock;
+use crate::dashboard_port;
 use crate::identity;
 use crate::leader::{data_keys, failover, metering, repair, sampling};
 use crate::limits::{LEADER_RETRY, STOP_WAIT, TRUST_LOOK};
@@ -15,6 +16,7 @@ use crate::systemd;
 use crate::witnesses;
 use anyhow::{Context, bail};
 use axum::{Extension, Router};
+use levee_listener::Tls;
 use levee_meta_state::{Found, Secure, State};
 use levee_proto::api::{INTERNAL_PORT_OFFSET, SecurityStage};
 use levee_trust::tls::ClientCertificate;
@@ -52,7 +54,7 @@ async fn run_member(args: Args) -> anyhow::Result<()> {
     let door = api::Door { hosts: args.hosts(&own_url), provider: Provider::start(&args).await? };
     let identity = start_identity(&args, door.hosts.clone(), &machine, &peers).await?;
     let internal = bind_internal(listener.local_addr()?, &identity.http.keyring).await?;
-    let listeners = Listeners { api: listener, internal };
+    let listeners = Listeners { api: listener, internal, dashboard: dashboard_port::bind(&args).await? };
     let network =
         Network { http: identity.http.clone(), directory: Directory::new(own, replicated.clone(), peers.clone()) };
     let log = LogStore::new(database);
@@ -156,6 +158,7 @@ async fn found(app: &App) -> anyhow::Result<()> {
 struct Listeners {
     api: TcpListener,
     internal: Option<TcpListener>,
+    dashboard: Option<(TcpListener, Tls)>,
 }
 
 /// None while this member has no certificate.
@@ -169,11 +172,12 @@ async fn bind_internal(api: SocketAddr, keyring: &Keyring) -> anyhow::Result<Opt
 }
 
 /// Serves operators, and on a second port, as soon as this member has a certificate, other daemons.
-async fn listen(Listeners { api, mut internal }: Listeners, app: Arc<App>, router: Router) -> anyhow::Result<()> {
+async fn listen(listeners: Listeners, app: Arc<App>, router: Router) -> anyhow::Result<()> {
+    let Listeners { api, mut internal, dashboard } = listeners;
     let (keyring, address) = (&app.http.keyring, api.local_addr()?);
-    let serve = async |listener, port, clients| {
+    let serve = async |listener, port, tls: Tls| {
         let router = router.clone().layer(Extension::<api::Port>(port));
-        levee_listener::serve(listener, router, keyring.clone(), clients, app.stopping.clone()).await;
+        levee_listener::serve(listener, router, keyring.clone(), tls, app.stopping.clone()).await;
         anyhow::Ok(())
     };
     let internal = async {
@@ -187,9 +191,14 @@ async fn listen(Listeners { api, mut internal }: Listeners, app: Arc<App>, route
             }
             internal = bind_internal(address, keyring).await?;
         };
-        serve(listener, api::Port::Internal, ClientCertificate::Optional).await
+        serve(listener, api::Port::Internal, ClientCertificate::Optional.into()).await
     };
-    tokio::try_join!(internal, serve(api, api::Port::Operators, ClientCertificate::NotAsked)).map(drop)
+    let dashboard = async {
+        let Some((listener, tls)) = dashboard else { return Ok(()) };
+        serve(listener, api::Port::Operators, tls).await
+    };
+    tokio::try_join!(internal, dashboard, serve(api, api::Port::Operators, ClientCertificate::NotAsked.into()))
+        .map(drop)
 }
 
 async fn serve(

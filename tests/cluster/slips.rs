@@ -131,6 +131,9 @@ fn what_is_there(cluster: &Cluster) -> Vec<Value> {
         for moving in ["attachment", "used", "load", "status", "condition", "detail", "tcp_links", "epoch", "job"] {
             item.as_object_mut().map(|fields| fields.remove(moving));
         }
+        if let Some(space) = item.get_mut("space") {
+            space["measured_at"] = Value::Null;
+        }
     }
     all
 }

@@ -248,7 +248,7 @@ fn serve_connection(stream: UnixStream, socket: &Socket, device: &Device) -> Res
         return Ok(());
     }
     let process = getsockopt(&stream, PeerCredentials).ok().map(|peer| peer.pid());
-    shared.set_connected(Some(Connected { process, since: Instant::now(), started: false, can_migrate: false }));
+    shared.set_connected(Some(Connected::new(process)));
     if !device.is_quiet {
         limited!(shared.log, info, device = %device.name, process, "front end connected");
     }

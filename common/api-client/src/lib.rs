@@ -13,6 +13,7 @@ mod events;
 mod group;
 mod http;
 mod iscsi;
+mod jobs;
 mod keys;
 pub mod limits;
 mod members;
@@ -119,6 +120,11 @@ impl MetaClient {
     /// Includes the volumes that store images.
     pub async fn volumes(&self) -> Result<Vec<VolumeInfo>> {
         self.list_with("/v1/volumes", "images=true").await
+    }
+
+    /// The same with their `space`.
+    pub async fn measured_volumes(&self) -> Result<Vec<VolumeInfo>> {
+        self.list_measured("/v1/volumes", "images=true").await
     }
 
     pub async fn volume(&self, name: &str) -> Result<VolumeInfo> {
@@ -236,16 +242,6 @@ impl MetaClient {
         self.call(Method::GET, "/v1/health", None::<&()>).await
     }
 
-    /// Marks the volume as one that a command works on, or says that it goes on.
-    pub async fn begin_job(&self, volume: &str, request: &BeginJob) -> Result<VolumeInfo> {
-        self.call(Method::POST, &format!("/v1/volumes/{volume}/job"), Some(request)).await
-    }
-
-    pub async fn end_job(&self, volume: &str, id: Uuid) -> Result<()> {
-        let path = format!("/v1/volumes/{volume}/job?id={id}");
-        self.call::<(), VolumeInfo>(Method::DELETE, &path, None).await.map(|_| ())
-    }
-
     async fn list<T: DeserializeOwned>(&self, path: &str) -> Result<Vec<T>> {
         self.list_with(path, "").await
     }
@@ -253,6 +249,14 @@ impl MetaClient {
     /// `query` narrows the list; empty, or `NAME=VALUE` in the form that goes into a URL.
     async fn list_with<T: DeserializeOwned>(&self, path: &str, query: &str) -> Result<Vec<T>> {
         self.list_after(path, query, None).await
+    }
+
+    /// Meta servers before 0.4.0 refuse the parameter.
+    async fn list_measured<T: DeserializeOwned>(&self, path: &str, query: &str) -> Result<Vec<T>> {
+        match self.list_with(path, format!("{query}&space=true").trim_start_matches('&')).await {
+            Err(error) if error.is(ProblemKind::Invalid) => self.list_with(path, query).await,
+            items => items,
+        }
     }
 
     async fn list_after<T: DeserializeOwned>(
@@ -414,6 +418,10 @@ pub struct AdminClient {
 impl AdminClient {
     pub async fn status(&self) -> Result<DaemonStatus> {
         self.get(self.url_of("/v1/status")).await
+    }
+
+    pub async fn disk(&self, disk: levee_proto::DiskId) -> Result<DiskDetails> {
+        self.get(self.url_of(&format!("/v1/disks/{disk}"))).await
     }
 
     /// Where the time of a volume's requests goes.

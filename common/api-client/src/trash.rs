@@ -48,6 +48,11 @@ impl MetaClient {
         self.list_with("/v1/trash", &name.map(|name| format!("volume={name}")).unwrap_or_default()).await
     }
 
+    /// All, with their `space`.
+    pub async fn measured_trash(&self) -> Result<Vec<TrashedVolume>> {
+        self.list_measured("/v1/trash", "").await
+    }
+
     pub async fn undelete(&self, request: &UndeleteVolume) -> Result<VolumeInfo> {
         self.call(Method::POST, "/v1/trash/undelete", Some(request)).await
     }

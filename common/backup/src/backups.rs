@@ -6,7 +6,9 @@ use crate::catalog::{Catalog, Event};
 use crate::crew;
 use crate::limits::{MAP_REGIONS, MAX_MANIFEST, MAX_NAME, REGION};
 use crate::manifest::{Backup, VERSIONS};
+use crate::object_lock::Locked;
 use crate::repository::{Repository, unless_damaged};
+use crate::store::Version;
 use anyhow::{Context, Result, anyhow, ensure};
 use levee_format::Error;
 use std::collections::BTreeSet;
@@ -152,6 +154,21 @@ impl Repository {
 
     /// Also deletes a damaged or missing backup. Its objects stay until a [clean-up](Self::clean).
     pub async fn delete(&self, name: &str) -> Result<()> {
+        self.check_deletable(name).await?;
+        self.withdraw(name).await
+    }
+
+    /// Fails with [`Locked`] while Object Lock protects the backup.
+    pub async fn check_deletable(&self, name: &str) -> Result<()> {
+        let Some(version) = self.store.version(&path_of(name)?).await?.filter(Version::is_locked) else {
+            return Ok(());
+        };
+        let until_ms = version.retained.filter(|_| !version.has_legal_hold).map(|retained| retained.until_ms);
+        Err(Locked { name: name.into(), until_ms }.into())
+    }
+
+    /// Deletes a backup regardless of Object Lock, under which its manifest stays as an old version.
+    pub(crate) async fn withdraw(&self, name: &str) -> Result<()> {
         if let Some(None) = unless_damaged(self.find(name).await)? {
             ensure!(self.catalog().await?.expects(name), "there is no backup {name} in {}", self.location);
         }

@@ -10,7 +10,7 @@ use crate::crew;
 use crate::document::Versions;
 use crate::hash::Hash;
 use crate::host::Moment;
-use crate::limits::{DELETE_BATCH, GRACE, MARKED_FILE_BYTES, MAX_MARKED, STALE};
+use crate::limits::{DELETE_BATCH, GRACE, MARKED_FILE_BYTES, MAX_MARKED, MAX_REFUSED, STALE};
 use crate::manifest::Backup;
 use crate::objects::{DATA, MAPS};
 use crate::repository::{Repository, is_damage, unless_damaged};
@@ -61,6 +61,12 @@ pub struct Cleaned {
     pub deleted: Amount,
     /// What a later run may delete.
     pub marked: Amount,
+    /// What was due, but is protected by Object Lock. It stays marked.
+    pub locked: Amount,
+    /// What was due, but the store refuses to delete. It stays marked.
+    pub refused: Amount,
+    /// Deleted objects stay as old versions, so no space is freed yet.
+    pub keeps_versions: bool,
     /// Nothing was done, because the repository has no backups.
     pub skipped: bool,
 }
@@ -120,15 +126,15 @@ impl Repository {
         let earlier = self.read_json::<Garbage>(GARBAGE, MAX_MARKED * MARKED_FILE_BYTES * 2, VERSIONS).await;
         // The lost part of a catalog may have named a backup, so the marks start over.
         let earlier = unless_damaged(earlier)?.flatten().filter(|_| !catalog.has_gaps).unwrap_or_default();
-        let (due, garbage) = earlier.advance(&unreferenced, now, options.grace);
-        let mut cleaned = Cleaned::default();
+        let (due, mut garbage) = earlier.advance(&unreferenced, now, options.grace);
+        let (mut cleaned, mut gone) = (Cleaned::default(), BTreeSet::new());
         for batch in due.chunks(DELETE_BATCH) {
-            user.check().await?;
-            self.store.delete(batch).await?;
-            batch.iter().for_each(|path| cleaned.deleted.add(unreferenced[path]));
+            gone.extend(self.delete_batch(batch, &unreferenced, &mut cleaned, || user.check()).await?);
         }
-        let saved = self.save_garbage(garbage).await?;
-        saved.runs.iter().flat_map(|run| &run.paths).for_each(|path| cleaned.marked.add(unreferenced[path]));
+        garbage.runs.iter_mut().for_each(|run| run.paths.retain(|path| !gone.contains(path)));
+        let (saved, due) = (self.save_garbage(garbage).await?, BTreeSet::from_iter(due));
+        let waiting = saved.runs.iter().flat_map(|run| &run.paths).filter(|path| !due.contains(*path));
+        waiting.for_each(|path| cleaned.marked.add(unreferenced[path]));
         self.delete_leftovers(now).await?;
         self.forget_deleted_damage(&mut catalog, &needed).await?;
         user.check().await?;
@@ -136,6 +142,39 @@ impl Repository {
         let compacted = self.with_reserve(|| self.compact(&catalog)).await;
         compacted.or_else(|error| if cleaned.marked.objects > 0 { Ok(()) } else { Err(error) })?;
         Ok(cleaned)
+    }
+
+    /// Deletes and counts what the store allows, and returns those paths. `check` precedes each deletion.
+    pub(crate) async fn delete_batch<F: Future<Output = Result<()>>>(
+        &self,
+        batch: &[String],
+        sizes: &BTreeMap<String, u64>,
+        cleaned: &mut Cleaned,
+        check: impl Fn() -> F,
+    ) -> Result<Vec<String>> {
+        let locked = self.locked(batch).await?;
+        locked.iter().for_each(|path| cleaned.locked.add(sizes[path]));
+        cleaned.keeps_versions = self.store.keeps_versions();
+        let mut gone: Vec<String> = batch.iter().filter(|path| !locked.contains(*path)).cloned().collect();
+        check().await?;
+        match self.store.delete(&gone).await {
+            Err(error) if error.is::<Rejected>() => {
+                // One protected object must not keep all others.
+                for path in std::mem::take(&mut gone) {
+                    check().await?;
+                    match self.remove(&path).await {
+                        Err(error) if error.is::<Rejected>() => cleaned.refused.add(sizes[&path]),
+                        removed => removed.map(|()| gone.push(path))?,
+                    }
+                }
+                if cleaned.refused.objects >= MAX_REFUSED {
+                    return Err(error.context("the store refuses to delete objects"));
+                }
+            }
+            deleted => deleted?,
+        }
+        gone.iter().for_each(|path| cleaned.deleted.add(sizes[path]));
+        Ok(gone)
     }
 
     /// Reads all manifests, and leaves exactly their names in the catalog.
@@ -244,16 +283,15 @@ pub(crate) fn refusal(name: &str, error: anyhow::Error) -> anyhow::Error {
 }
 
 impl Garbage {
-    /// Returns the paths to delete now, and the marks for the next run.
+    /// Returns the paths to delete now, and the marks, which still include those.
     fn advance(self, unreferenced: &BTreeMap<String, u64>, now: Moment, grace: Duration) -> (Vec<String>, Garbage) {
         let (mut fresh, mut due, mut runs) = (unreferenced.keys().collect::<BTreeSet<_>>(), vec![], vec![]);
         for Marked { at, mut paths } in self.runs {
             paths.retain(|path| fresh.remove(path));
             if now.is_apart(&at, grace) || mutant!("there is no grace period") {
-                due.extend(paths);
-            } else {
-                runs.push(Marked { at, paths });
+                due.extend(paths.iter().cloned());
             }
+            runs.push(Marked { at, paths });
         }
         runs.push(Marked { at: now, paths: fresh.into_iter().cloned().collect() });
         (due, Garbage { runs })
@@ -275,6 +313,9 @@ mod tests {
     use crate::store::{Call, Entry, Extent, Stat, Store};
     use bytes::Bytes;
     use std::sync::Arc;
+
+    /// The store refuses to delete an object with this content.
+    const PROTECTED: &[u8] = b"protected";
 
     /// Has room only for small files, or else rejects all.
     struct Full(Arc<dyn Store>, bool);
@@ -311,7 +352,8 @@ mod tests {
         }
 
         fn delete<'a>(&'a self, paths: &'a [String]) -> Call<'a, ()> {
-            self.0.delete(paths)
+            let is_protected = paths.contains(&format!("{DATA}{}", Hash::of(PROTECTED)));
+            if is_protected { rejection() } else { self.0.delete(paths) }
         }
 
         fn sync(&self) -> Call<'_, ()> {
@@ -335,6 +377,22 @@ mod tests {
             deleted += repository.clean(options).await.unwrap().deleted.objects;
         }
         assert_eq!(deleted, 100);
+    }
+
+    #[tokio::test]
+    async fn a_refused_deletion_keeps_only_its_own_object() {
+        let dir = tempfile::tempdir().unwrap();
+        let repository = Repository::at(dir.path().to_str().unwrap(), None).unwrap();
+        let refusing = Repository { store: Arc::new(Full(repository.store.clone(), false)), ..repository.clone() };
+        repository.initialize().await.unwrap();
+        for content in [PROTECTED, b"first", b"second"] {
+            repository.store.write(&format!("{DATA}{}", Hash::of(content)), "unused".into()).await.unwrap();
+        }
+        let options = CleanOptions { grace: Duration::ZERO, allow_empty: true, allow_missing: false };
+        assert_eq!(refusing.clean(options).await.unwrap().marked.objects, 3);
+        let Cleaned { deleted, refused, marked, .. } = refusing.clean(options).await.unwrap();
+        assert_eq!((deleted.objects, refused.objects, marked.objects), (2, 1, 0));
+        assert_eq!(repository.clean(options).await.unwrap().deleted.objects, 1);
     }
 
     #[tokio::test]

@@ -31,14 +31,12 @@ impl Repository {
         backups.extend(restores.into_iter().filter(|_| !mutant!("a full store is cleaned beside a restore")));
         let unreferenced = self.unreferenced(&self.referenced(&backups).await?).await?;
         let (paths, mut cleaned) = (Vec::from_iter(unreferenced.keys().cloned()), Cleaned::default());
-        let check_unused = async || {
+        let check_unused = || async {
             ensure!(unlocked_catalog().await?.next == first, "the repository was changed: try again");
-            Ok(())
+            anyhow::Ok(())
         };
         for batch in paths.chunks(DELETE_BATCH) {
-            check_unused().await?;
-            self.store.delete(batch).await?;
-            batch.iter().for_each(|path| cleaned.deleted.add(unreferenced[path]));
+            self.delete_batch(batch, &unreferenced, &mut cleaned, &check_unused).await?;
             check_unused().await.context("a backup that has just begun may lack objects: run `levee backup verify`")?;
             match self.enter(Purpose::CleanUp).await {
                 Err(error) if error.is::<Rejected>() => {}
@@ -46,7 +44,7 @@ impl Repository {
                     let rest = self.clean_and_leave(entered?, CleanOptions { allow_missing: true, ..options }).await?;
                     cleaned.deleted.objects += rest.deleted.objects;
                     cleaned.deleted.bytes += rest.deleted.bytes;
-                    return Ok(Cleaned { marked: rest.marked, ..cleaned });
+                    return Ok(Cleaned { deleted: cleaned.deleted, ..rest });
                 }
             }
         }

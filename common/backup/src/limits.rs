@@ -68,6 +68,12 @@ pub const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The slowest uplink on which uploads do not time out, bytes per second.
 pub const MIN_UPLOAD_RATE: usize = 32 << 10;
 pub const OBJECT_STORE_REQUESTS: usize = 256;
+/// The validity of a presigned request, which is sent at once. It allows for a wrong clock, as other requests do.
+pub const PRESIGNED_FOR: Duration = Duration::from_secs(15 * 60);
+/// Most that is kept of the response to a failed request of Object Lock, bytes.
+pub const MAX_ERROR_RESPONSE: usize = 4096;
+/// Objects are retained for up to this fraction of the bucket's period longer than their newest backup.
+pub const RETENTION_SURPLUS_DIVISOR: u64 = 4;
 /// Objects that the store may fail to return before a verification gives up.
 pub const MAX_UNREACHABLE: usize = 100;
 /// Requests to an SFTP server at the same time: each has a connection, and servers refuse some where many begin.
@@ -92,6 +98,8 @@ pub const MAX_MARKED: usize = 2_000_000;
 pub const MARKED_FILE_BYTES: usize = 80;
 /// Objects that are deleted between two checks of the lock.
 pub const DELETE_BATCH: usize = 100;
+/// Deletions that the store may refuse before a clean-up gives up.
+pub const MAX_REFUSED: u64 = 1000;
 /// Space that is held for the records of deletions and clean-ups in a full repository, bytes.
 pub const RESERVE: usize = 4 << 20;
 /// A snapshot that is dated further into the future has a wrong time.

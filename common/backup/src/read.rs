@@ -14,8 +14,9 @@ use anyhow::{Context, Result};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use tokio::sync::mpsc::Sender;
+use tokio::sync::oneshot;
 
-/// Whole blocks of a disk that are not zero.
+/// Whole blocks of a disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Piece {
     /// Bytes from the disk's start.
@@ -42,6 +43,13 @@ struct Loss {
     error: anyhow::Error,
 }
 
+/// The place of a region in an ordered read. Dropping it lets the next region be sent.
+struct Turn {
+    previous: oneshot::Receiver<()>,
+    _done: oneshot::Sender<()>,
+    disk_size: u64,
+}
+
 impl Repository {
     /// Sends all that is not zero, in any order, and returns the ranges that were skipped, in order. It ends early if
     /// the receiver is dropped.
@@ -50,6 +58,27 @@ impl Repository {
         backup: &Backup,
         on_damage: OnDamage,
         pieces: Sender<Piece>,
+    ) -> Result<Vec<Range<u64>>> {
+        self.read_all(backup, on_damage, pieces, false).await
+    }
+
+    /// Like [`Self::read_backup`], but sends each region that has data as one piece, zeros included, in ascending
+    /// order. After an error, what was sent may have gaps.
+    pub async fn read_in_order(
+        &self,
+        backup: &Backup,
+        on_damage: OnDamage,
+        pieces: Sender<Piece>,
+    ) -> Result<Vec<Range<u64>>> {
+        self.read_all(backup, on_damage, pieces, true).await
+    }
+
+    async fn read_all(
+        &self,
+        backup: &Backup,
+        on_damage: OnDamage,
+        pieces: Sender<Piece>,
+        in_order: bool,
     ) -> Result<Vec<Range<u64>>> {
         let (mut damaged, mut skipped) = (BTreeSet::new(), vec![]);
         let note = |losses: Vec<Loss>| {
@@ -62,7 +91,7 @@ impl Repository {
             }
             Ok(())
         };
-        let outcome = self.read_regions(backup, &pieces, note).await;
+        let outcome = self.read_regions(backup, &pieces, in_order, note).await;
         // The next backup heals them. The repository may be read-only.
         let _ = self.record_objects(Event::Damaged, &Vec::from_iter(damaged)).await;
         outcome.map(|()| merged(skipped))
@@ -72,9 +101,10 @@ impl Repository {
         &self,
         backup: &Backup,
         pieces: &Sender<Piece>,
+        in_order: bool,
         mut note: impl FnMut(Vec<Loss>) -> Result<()>,
     ) -> Result<()> {
-        let mut crew = Crew::downloads();
+        let (mut crew, mut last) = (Crew::downloads(), oneshot::channel().1);
         for (number, hash) in &backup.maps {
             let first = number * MAP_REGIONS;
             let map = match self.map(*hash).await {
@@ -86,7 +116,10 @@ impl Repository {
                 map => map?,
             };
             for (region, runs) in map.regions().take_while(|_| !pieces.is_closed()).collect::<Vec<_>>() {
-                let read = self.clone().read_region(first + u64::from(region), runs.to_vec(), pieces.clone());
+                let (done, next) = oneshot::channel();
+                let previous = std::mem::replace(&mut last, next);
+                let turn = in_order.then_some(Turn { previous, _done: done, disk_size: backup.disk.size });
+                let read = self.clone().read_region(first + u64::from(region), runs.to_vec(), pieces.clone(), turn);
                 note(crew.start(read).await?.unwrap_or_default())?;
             }
         }
@@ -96,7 +129,15 @@ impl Repository {
         Ok(())
     }
 
-    async fn read_region(self, region: u64, runs: Vec<Run>, pieces: Sender<Piece>) -> Result<Vec<Loss>> {
+    async fn read_region(
+        self,
+        region: u64,
+        runs: Vec<Run>,
+        pieces: Sender<Piece>,
+        turn: Option<Turn>,
+    ) -> Result<Vec<Loss>> {
+        let start = region * REGION;
+        let mut whole = turn.as_ref().map(|turn| vec![0; turn.disk_size.saturating_sub(start).min(REGION) as usize]);
         let (mut by_object, mut losses) = (BTreeMap::<Hash, Vec<Run>>::new(), vec![]);
         runs.into_iter().for_each(|run| by_object.entry(run.object).or_default().push(run));
         for (object, runs) in by_object {
@@ -117,11 +158,22 @@ impl Repository {
                     continue;
                 }
                 let bytes = content.get(run.in_object());
-                let bytes = bytes.with_context(|| format!("object {object} is shorter than a map says"))?.to_vec();
-                // The receiver knows why it has stopped.
-                let _ = pieces.send(Piece { offset: run.on_disk(region).start, bytes }).await;
+                let bytes = bytes.with_context(|| format!("object {object} is shorter than a map says"))?;
+                let offset = run.on_disk(region).start;
+                if let Some(whole) = &mut whole {
+                    let at = (offset - start) as usize;
+                    let place = whole.get_mut(at..at + bytes.len());
+                    place.context("a map has data beyond the end of its disk")?.copy_from_slice(bytes);
+                } else {
+                    // The receiver knows why it has stopped.
+                    let _ = pieces.send(Piece { offset, bytes: bytes.to_vec() }).await;
+                }
             }
             losses.extend((!lost.is_empty()).then(|| Loss { object, ranges, error: self.damaged_data(object) }));
+        }
+        if let (Some(mut turn), Some(bytes)) = (turn, whole) {
+            let _ = (&mut turn.previous).await;
+            let _ = pieces.send(Piece { offset: start, bytes }).await;
         }
         Ok(losses)
     }

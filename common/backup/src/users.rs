@@ -160,6 +160,10 @@ impl Repository {
 }
 
 impl User {
+    pub fn path(&self) -> String {
+        path_of(self.id)
+    }
+
     /// The store's time is that of the last renewal.
     pub async fn now(&self) -> Result<Moment> {
         let store_ms = self.repository.modified_ms(&path_of(self.id)).await?;

@@ -78,13 +78,14 @@ impl Written {
         repository.confirm_objects(put, healed).await?;
         repository.record_objects(Event::Healed, &Vec::from_iter(healed.iter().copied())).await?;
         repository.check_undamaged(backup).await?;
+        repository.extend_retention(backup, &user.path()).await?;
         if !mutant!("a backup outlives its lock") {
             user.check().await?;
         }
         repository.publish(backup).await?;
         if !user.is_valid() && !mutant!("a backup outlives its lock") {
             // The process was suspended after the check, and a clean-up may have run meanwhile.
-            repository.delete(&backup.name).await.context("the backup has lost its lock, and must be deleted")?;
+            repository.withdraw(&backup.name).await.context("the backup has lost its lock, and must be deleted")?;
             bail!("the backup has lost its lock on the repository: try again");
         }
         repository.confirm_manifest(backup).await?;

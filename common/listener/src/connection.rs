@@ -18,6 +18,8 @@ pub struct Connection {
     pub(crate) bodies: Budget,
     pub(crate) peer: Option<Arc<Peer>>,
     pub(crate) is_tls: bool,
+    /// Its TLS has the site's certificate, which an open cluster may use too.
+    pub(crate) is_site: bool,
 }
 
 /// A body, which counts against its sender's budget as long as it is in memory.
@@ -43,7 +45,7 @@ impl Connection {
 
     /// Whether the caller needs no credential, because the cluster is open.
     pub fn is_open(&self) -> bool {
-        !self.is_tls && self.keyring.stage() < SecurityStage::Enforced
+        (!self.is_tls || self.is_site) && self.keyring.stage() < SecurityStage::Enforced
     }
 
     /// The daemon at the other end, if it has shown a certificate; an error if that is no longer valid.

@@ -13,4 +13,4 @@ mod strangers;
 
 pub use browser::{check_browser, check_json};
 pub use connection::Connection;
-pub use serve::serve;
+pub use serve::{Tls, serve};

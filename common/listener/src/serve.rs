@@ -27,6 +27,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::ServerConfig;
 
 /// The first byte of a TLS handshake record (RFC 8446, section 5.1).
 const HANDSHAKE: u8 = 22;
@@ -34,11 +35,25 @@ const HANDSHAKE: u8 = 22;
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
+/// The certificate that a listener shows.
+pub enum Tls {
+    /// That of the keyring.
+    Cluster(ClientCertificate),
+    /// One from outside the cluster, which may be renewed. Callers without TLS are refused.
+    Site(watch::Receiver<Arc<ServerConfig>>),
+}
+
+impl From<ClientCertificate> for Tls {
+    fn from(clients: ClientCertificate) -> Tls {
+        Tls::Cluster(clients)
+    }
+}
+
 /// What all connections of a listener share.
 struct Site {
     router: Router,
     keyring: Keyring,
-    clients: ClientCertificate,
+    tls: Tls,
     stopping: watch::Receiver<bool>,
     connections: Budget,
     bodies: Budget,
@@ -56,11 +71,11 @@ pub async fn serve(
     listener: TcpListener,
     router: Router,
     keyring: Keyring,
-    clients: ClientCertificate,
+    tls: impl Into<Tls>,
     mut stopping: watch::Receiver<bool>,
 ) {
     let [connections, bodies, queue] = [MAX_CONNECTIONS, BODY_MEMORY, MAX_WAITING].map(Budget::new);
-    let site = Arc::new(Site { router, keyring, clients, stopping: stopping.clone(), connections, bodies });
+    let site = Arc::new(Site { router, keyring, tls: tls.into(), stopping: stopping.clone(), connections, bodies });
     let (mut strangers, mut waiting, mut tasks) = (Strangers::default(), VecDeque::new(), JoinSet::new());
     loop {
         let accepted = tokio::select! {
@@ -112,7 +127,10 @@ impl Site {
             };
             let (keyring, bodies) = (self.keyring.clone(), self.bodies.clone());
             tasks.spawn(
-                self.clone().attend(next.socket, Connection { place, keyring, bodies, peer: None, is_tls: false }),
+                self.clone().attend(
+                    next.socket,
+                    Connection { place, keyring, bodies, peer: None, is_tls: false, is_site: false },
+                ),
             );
         }
     }
@@ -136,13 +154,16 @@ impl Site {
     async fn shake_hands(&self, socket: TcpStream, connection: &mut Connection) -> Option<Box<dyn Stream>> {
         let mut first = [0];
         socket.peek(&mut first).await.ok()?;
-        if first != [HANDSHAKE] {
-            return Some(Box::new(socket));
-        }
-        let keys = self.keyring.keys()?;
-        let accepted = TlsAcceptor::from(Arc::new(keys.server(self.clients).ok()?)).accept(socket).await;
+        let keys = self.keyring.keys();
+        let config = match &self.tls {
+            Tls::Cluster(_) if first != [HANDSHAKE] => return Some(Box::new(socket)),
+            Tls::Cluster(clients) => Arc::new(keys.as_ref()?.server(*clients).ok()?),
+            Tls::Site(config) => config.borrow().clone(),
+        };
+        let accepted = TlsAcceptor::from(config).accept(socket).await;
         let stream = accepted.inspect_err(|e| tracing::debug!("TLS with {} failed: {e}", connection.address())).ok()?;
-        (connection.is_tls, connection.peer) = (true, keys.peer(stream.get_ref().1).map(Arc::new));
+        (connection.is_tls, connection.is_site) = (true, matches!(self.tls, Tls::Site(_)));
+        connection.peer = keys.and_then(|keys| keys.peer(stream.get_ref().1)).map(Arc::new);
         if let Ok(Some(_)) = connection.peer() {
             connection.vouch();
         }

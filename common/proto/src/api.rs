@@ -23,6 +23,7 @@
 //! | `GET /v1/io` | [`NodeIo`] |
 //! | `GET /v1/replicas?after=` | [`Page`]`<`[`ReplicaSize`]`>` |
 //! | `POST /v1/disks` [`AddDisk`] | [`AddedDisk`] |
+//! | `GET /v1/disks/{id}` | [`DiskDetails`] |
 //! | `POST /v1/disks/{id}/remove` | [`RemovedDisk`] |
 //! | `POST /v1/link-test` [`TestLink`] | [`LinkTest`] |
 //! | `GET /metrics` | Prometheus text |
@@ -36,6 +37,7 @@ mod busy;
 mod capacity;
 mod checks;
 mod chunks;
+mod devices;
 mod encryption;
 mod events;
 mod family;
@@ -91,6 +93,7 @@ pub use busy::*;
 pub use capacity::*;
 pub use checks::*;
 pub use chunks::*;
+pub use devices::*;
 pub use encryption::*;
 pub use events::*;
 pub use family::*;

@@ -6,6 +6,7 @@ pub mod api;
 pub mod callers;
 pub mod ids;
 pub mod meta_backup;
+pub mod qemu;
 pub mod readers;
 pub mod units;
 pub mod view;

@@ -15,6 +15,7 @@ mod error;
 mod grants;
 mod keyring;
 mod signer;
+mod site;
 pub mod tls;
 mod token;
 mod wrapping;
@@ -25,6 +26,7 @@ pub use error::Error;
 pub use grants::{Grants, verify_grant};
 pub use keyring::{Keyring, Keys};
 pub use signer::Signer;
+pub use site::site_config;
 pub use token::{Token, sha256};
 pub use wrapping::{WrappingKey, new_data_key};
 

@@ -20,7 +20,7 @@ use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, ServerConfig, S
 use std::sync::{Arc, LazyLock};
 
 #[expect(deprecated, reason = "ring lacks post-quantum algorithms, which SECURITY.md says")]
-static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| Arc::new(ring::default_provider()));
+pub(crate) static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| Arc::new(ring::default_provider()));
 
 /// Lets clients of servers outside the cluster, which are verified by the host's authorities, use the same algorithms.
 pub fn install_provider() {

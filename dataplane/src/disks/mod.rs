@@ -2,7 +2,6 @@
 //! shards on them, from recovery to failure and back.
 
 pub mod block_device;
-mod class;
 mod exclusive;
 pub mod extents;
 mod format;
@@ -15,12 +14,12 @@ mod owned;
 pub mod partition;
 mod shards;
 mod signature;
+mod sysfs;
 mod timeout;
 mod watched;
 #[cfg(test)]
 mod watched_tests;
 
-pub use class::class_of;
 pub use format::{format, make_disk};
 pub use found::open_all;
 pub use grow::grow;
@@ -29,6 +28,7 @@ pub use known::{KnownDisk, KnownDisks};
 pub use lock::lock_dir;
 pub use owned::OwnedDisk;
 pub use shards::{Allowance, DaemonDisk, DiskShare, PROBE_EVERY, ShardOptions, ShardReport, Shards};
+pub use sysfs::{class_of, device_of};
 pub use timeout::CHECK_INTERVAL;
 
 use levee_core::store::Superblock;

@@ -369,6 +369,7 @@ fn front_end(front_end: FrontEnd) -> FrontEndReport {
     FrontEndReport {
         connected: connected.is_some(),
         process: connected.as_ref().and_then(|it| it.process),
+        guest: connected.as_ref().and_then(|it| it.guest.clone()),
         seconds,
         can_migrate: connected.as_ref().is_some_and(|it| it.can_migrate),
         started: connected.is_some_and(|it| it.started),

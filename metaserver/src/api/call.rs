@@ -2,6 +2,9 @@
 
 use crate::app::App;
 use crate::error::Error;
+use crate::leader::space;
+use crate::limits::SPACE_WAIT;
+use crate::measurement::Measurement;
 use crate::origin::Origin;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
@@ -39,6 +42,11 @@ impl Call {
     /// What the caller may see, or has asked to see.
     pub fn scope(&self) -> Scope<'_> {
         Scope(self.origin.actor.project().or(self.origin.project.as_deref()))
+    }
+
+    /// What volumes take. Only the leader knows which daemons to ask.
+    pub async fn measurement(&self) -> Arc<Measurement> {
+        space::recent(&self.app, SPACE_WAIT).await
     }
 
     /// Commits the command, as this call's; see [`Proposer::propose`](crate::raft::Proposer::propose).

@@ -3,11 +3,11 @@
 use super::call::Call;
 use super::extract::{Answer, Body};
 use crate::error::Error;
-use levee_leader::observed::fullness::info;
+use levee_leader::observed::fullness::info_with_room;
 use levee_proto::api::*;
 
 fn current(call: &Call) -> CapacityInfo {
-    call.observed_state(|state, observed, _| info(state, observed))
+    call.observed_state(|state, observed, now| info_with_room(state, observed, now))
 }
 
 /// Get capacity, usage and limits

@@ -4,11 +4,13 @@
 
 use super::call::Call;
 use super::extract::{Answer, Body, Created, Query};
+use super::heartbeats::await_heartbeats;
 use super::keys;
 use super::volumes::Purging;
 use crate::error::Error;
+use crate::health;
 use levee_meta_state::limits::{MAX_FAMILY_PER_COMMAND, MAX_REFUSALS};
-use levee_meta_state::{AttachRepair, RESTORE_SOURCES, RestoreBackup, RestoreReports, TrashVolumes};
+use levee_meta_state::{AttachRepair, RESTORE_SOURCES, RestoreBackup, RestoreReports, State, TrashVolumes};
 use levee_proto::api::*;
 
 /// Clone a snapshot, an image or a backup; no data is copied
@@ -35,7 +37,10 @@ pub async fn create_clones(call: Call, Body(request): Body<CreateClones>) -> Res
         call.replicated.read(|state| state.check_room_for(&request))?;
     }
     let mut created: Option<CreatedClones> = None;
-    let reports = request.restore.as_ref().map(|source| restore_reports(&call, source)).unwrap_or_default();
+    let reports = match &request.restore {
+        Some(source) => restore_reports(&call, source).await?,
+        None => RestoreReports::default(),
+    };
     for names in pieces(&all) {
         let request = CreateClones { names, ..request.clone() };
         let more = match reports == RestoreReports::default() {
@@ -53,17 +58,23 @@ pub async fn create_clones(call: Call, Body(request): Body<CreateClones>) -> Res
 }
 
 /// Earlier restores of the same content of which nodes report trouble.
-fn restore_reports(call: &Call, source: &RestoreSource) -> RestoreReports {
-    call.observed_state(|state, observed, now| {
-        let damage = observed.damage(state, now);
-        let has_loss = |id| observed.report(state, id).is_some_and(|report| !report.lost.is_empty());
-        let detail = |id| observed.report(state, id).and_then(|report| report.detail.as_deref());
-        let backups = || state.backups_of(source).filter(|_| state.level() >= RESTORE_SOURCES);
+async fn restore_reports(call: &Call, source: &RestoreSource) -> Result<RestoreReports, Error> {
+    let has_earlier = |state: &State| state.level() >= RESTORE_SOURCES && state.backups_of(source).next().is_some();
+    if !call.read_current(has_earlier).await? {
+        return Ok(RestoreReports::default());
+    }
+    // A read may have failed just now. The next heartbeat may be older than that, but not the one after it.
+    await_heartbeats(call).await?;
+    await_heartbeats(call).await?;
+    Ok(health::with_view(call, |view| {
+        let (state, damage) = (view.state, view.observed.damage(view.state, view.now));
+        let detail = |id| view.observed.report(state, id).and_then(|report| report.detail.as_deref());
+        let backups = || state.backups_of(source);
         RestoreReports {
-            damaged: backups().filter(|id| damage.contains_key(id) || has_loss(*id)).collect(),
+            damaged: backups().filter(|id| damage.contains_key(id) || view.redundancy(*id).lost).collect(),
             stuck: backups().filter(|id| detail(*id).is_some_and(|text| text.contains(REPOSITORY_FAILS))).collect(),
         }
-    })
+    }))
 }
 
 /// Has the backup that a volume begins with opened, if it is not yet: somebody is about to read it.

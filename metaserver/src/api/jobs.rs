@@ -13,13 +13,23 @@ use std::time::Duration;
 use utoipa::IntoParams;
 use uuid::Uuid;
 
+/// What the caller has based its decision to write on.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct Expected {
+    /// Refuse unless this is the id of the volume's unfinished import; the nil UUID stands for none.
+    replaces: Option<Uuid>,
+}
+
 /// Begin or renew an import or export
 #[utoipa::path(post, path = "/v1/volumes/{name}/job", tag = "volumes", request_body = BeginJob,
     operation_id = "begin_job",
-    params(("name" = String, Path, description = "The volume")), responses((status = 200, body = VolumeInfo)))]
+    params(("name" = String, Path, description = "The volume"), Expected),
+    responses((status = 200, body = VolumeInfo)))]
 pub async fn begin(
     call: Call,
     Path(name): Path<String>,
+    Query(Expected { replaces }): Query<Expected>,
     Body(request): Body<BeginJob>,
 ) -> Result<Answer<VolumeInfo>, Error> {
     if request.stream.is_some() {
@@ -28,6 +38,9 @@ pub async fn begin(
     if !call.origin.is_repeated() {
         call.barrier.pass().await?;
         let volume = look_at(&call, &name)?;
+        if let Some(expected) = replaces.filter(|_| volume.unfinished_import() != Some(request.id)) {
+            volume.check_unfinished_import(Some(expected).filter(|id| !id.is_nil()))?;
+        }
         check_free(&volume, &request)?;
         if request.kind == JobKind::Import {
             admit(&call, &name, Operation::Import)?;

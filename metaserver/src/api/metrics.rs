@@ -6,6 +6,7 @@ use super::call::Call;
 use crate::app::App;
 use crate::clock::{self, now_ms};
 use crate::health::{self, View, words};
+use crate::measurement::Measurement;
 use crate::members;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
@@ -13,7 +14,7 @@ use levee_leader::observed::fullness;
 use levee_meta_state as state;
 use levee_proto::api::{
     CapacityInfo, ClassCapacity, Condition, DiskState, NodeState, ProjectInfo, ProjectUsage, ReplicationGroup,
-    Resource, Scope, VolumeRedundancy, VolumeReport,
+    Resource, Scope, VolumeRedundancy, VolumeReport, VolumeSpace,
 };
 use openraft::{BasicNode, RaftMetrics};
 use std::collections::BTreeMap;
@@ -24,6 +25,10 @@ use std::sync::atomic::Ordering;
 pub async fn metrics(call: Call) -> Response {
     let mut text = if call.scope() == Scope::CLUSTER { cluster(&call) } else { String::new() };
     if call.leader() == Some(call.id) {
+        if call.scope() == Scope::CLUSTER {
+            let measured = call.measurement().await;
+            call.replicated.read(|state| space(state, &measured, &mut text));
+        }
         let all = call.replicated.read(|state| {
             state.projects_in(call.scope(), "", now_ms()).filter(|project| !project.deleted).collect::<Vec<_>>()
         });
@@ -46,7 +51,7 @@ fn cluster(app: &App) -> String {
             backups(view, &mut text);
             replication(&state.replication_groups(view.now_ms), &mut text);
             family(&mut text, "levee_volumes_failed_over", "gauge", [(String::new(), state.failed_over().len())]);
-            capacity(&fullness::info(state, observed), &mut text);
+            capacity(&fullness::info_with_room(state, observed, view.now), &mut text);
             redundancy(view, &mut text);
             volumes(state, &view.reports().filter(|(id, _)| has_series(state, *id)).collect::<Vec<_>>(), &mut text);
             let expiries = health::credentials::seconds_left(view, &members).into_iter();
@@ -164,13 +169,14 @@ fn nodes_and_disks(view: &View<'_>, text: &mut String) {
 fn capacity(info: &CapacityInfo, text: &mut String) {
     let limits = info.limits;
     let level = info.level as u64;
-    let rows: [(&str, Option<u64>); 8] = [
+    let rows: [(&str, Option<u64>); 9] = [
         ("levee_capacity_bytes", Some(info.capacity)),
         ("levee_capacity_reported_bytes", Some(info.reported)),
         ("levee_capacity_used_bytes", Some(info.used)),
         ("levee_capacity_level", Some(level)),
         ("levee_capacity_warn_percent", limits.warn_percent.map(u64::from)),
         ("levee_capacity_full_percent", limits.full_percent.map(u64::from)),
+        ("levee_capacity_room_bytes", info.room.map(|room| room.bytes)),
         ("levee_provisioned_bytes", Some(info.provisioned)),
         ("levee_provisionable_bytes", info.provisionable),
     ];
@@ -186,6 +192,22 @@ fn capacity(info: &CapacityInfo, text: &mut String) {
     for (name, value) in of_classes {
         let rows = info.classes.iter().map(|class| (format!("{{class=\"{}\"}}", class.class.name()), value(class)));
         family(text, name, "gauge", rows);
+    }
+    let room = |class: &ClassCapacity| Some((format!("{{class=\"{}\"}}", class.class.name()), class.room?.bytes));
+    family(text, "levee_class_room_bytes", "gauge", info.classes.iter().filter_map(room));
+}
+
+type OfSpace = fn(&VolumeSpace) -> u64;
+
+fn space(state: &state::State, measured: &Measurement, text: &mut String) {
+    let deleted = measured.deleted_parents.map(|bytes| (String::new(), bytes));
+    family(text, "levee_deleted_parents_on_disks_bytes", "gauge", deleted);
+    let numbers: [(&str, OfSpace); 2] =
+        [("levee_volume_stored_bytes", |it| it.stored), ("levee_volume_on_disks_bytes", |it| it.on_disks)];
+    for (name, number) in numbers {
+        let largest = measured.largest.iter().filter_map(|id| Some((state.volume(*id)?, measured.volumes.get(id)?)));
+        let rows = largest.filter(|(volume, _)| !volume.is_hidden());
+        family(text, name, "gauge", rows.map(|(volume, it)| (format!("{{volume=\"{}\"}}", volume.name), number(it))));
     }
 }
 

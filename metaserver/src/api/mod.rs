@@ -15,6 +15,7 @@ mod extract;
 mod families;
 mod gateways;
 mod health;
+mod heartbeats;
 mod images;
 mod initiators;
 mod jobs;

@@ -2,16 +2,11 @@
 
 use super::call::Call;
 use super::extract::{Answer, Body, Path};
+use super::heartbeats::await_heartbeats;
 use super::volumes::change;
-use crate::clock;
 use crate::error::Error;
-use crate::health::{self, View, salvage};
+use crate::health::{self, salvage};
 use levee_proto::api::*;
-use std::time::Duration;
-
-/// How long a request waits for nodes to report, and how often it checks.
-const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(5);
-const HEARTBEAT_POLL: Duration = Duration::from_millis(50);
 
 /// Get what salvaging a detached volume would give up; nothing is changed
 #[utoipa::path(get, path = "/v1/volumes/{name}/salvage", tag = "volumes", operation_id = "plan_salvage",
@@ -40,17 +35,4 @@ pub async fn salvage(
     params(("name" = String, Path, description = "The volume")), responses((status = 200, body = SalvageStatus)))]
 pub async fn status(call: Call, Path(name): Path<String>) -> Result<Answer<SalvageStatus>, Error> {
     Ok(Answer(call.read_current(|state| state.salvage_status(&name)).await??))
-}
-
-/// Waits until each node has reported anew or is down: one that has just died still looks up, with working disks.
-async fn await_heartbeats(call: &Call) -> Result<(), Error> {
-    let asked = clock::moment();
-    let is_known = |view: &View<'_>, node| view.is_down(node) || view.observed.is_heard_after(node, asked);
-    while clock::moment().saturating_duration_since(asked) < HEARTBEAT_TIMEOUT
-        && !health::with_view(call, |view| view.state.node_ids().all(|node| is_known(view, node)))
-    {
-        tokio::time::sleep(HEARTBEAT_POLL).await;
-    }
-    call.barrier.pass().await?;
-    Ok(())
 }

@@ -7,6 +7,7 @@ use crate::error::Error;
 use crate::health;
 use axum::http::StatusCode;
 use levee_leader::calendar::Times;
+use levee_leader::work::schedules::pending_run;
 use levee_meta_state::{DeleteSchedule, ReportBackups, Scheduled, State};
 use levee_proto::api::*;
 
@@ -15,8 +16,19 @@ fn info(state: &State, scheduled: &Scheduled) -> ScheduleInfo {
     let next_ms = Times::parse(&schedule.at).ok().and_then(|times| times.next(now_ms()));
     let backup_problem = scheduled.backup_problem(now_ms());
     let (overdue, uncovered) = (health::schedules::overdue(scheduled, now_ms()), state.uncovered_volumes(scheduled));
+    let freeze_due_ms = schedule.freeze.then(|| pending_run(scheduled, now_ms())).flatten();
     let last_ms = has_run.then_some(done_ms);
-    ScheduleInfo { schedule, last_ms, next_ms, problem, backed_up_ms, backup_problem, overdue, uncovered }
+    ScheduleInfo {
+        schedule,
+        last_ms,
+        next_ms,
+        problem,
+        backed_up_ms,
+        backup_problem,
+        overdue,
+        uncovered,
+        freeze_due_ms,
+    }
 }
 
 fn one(call: &Call, name: &str) -> Result<ScheduleInfo, Problem> {
@@ -68,6 +80,12 @@ pub async fn delete(call: Call, Path(name): Path<String>) -> Result<StatusCode, 
 pub async fn run(call: Call, Path(name): Path<String>) -> Result<Answer<ScheduleInfo>, Error> {
     call.check_room(|| format!("schedule '{}' cannot run", shown_name(&name)))?;
     let run = call.replicated.read(|state| Ok::<_, Problem>(state.due(&state.scheduled(&name)?.schedule, now_ms())))?;
+    // The command would accept it as a host's snapshot for this run.
+    let is_taken = |name: &&SnapshotName| call.replicated.read(|state| state.snapshot_named(name).is_ok());
+    let may_be_frozen = one(&call, &name)?.schedule.freeze && !call.origin.is_repeated();
+    if let Some(taken) = run.take.iter().filter(|_| may_be_frozen).find(is_taken) {
+        return Err(Error::new(ProblemKind::Exists, format!("snapshot {taken} exists already: try again in a minute")));
+    }
     call.propose(run).await?;
     Ok(Answer(one(&call, &name)?))
 }

@@ -4,7 +4,7 @@ use super::call::Call;
 use super::extract::{Answer, Body, Paging, Query, page, two_numbers};
 use super::labels::Labelled;
 use super::middleware::scope::full_name;
-use super::volumes::change;
+use super::volumes::{Measuring, change};
 use crate::error::Error;
 use axum::http::StatusCode;
 use levee_meta_state::{InTrash, State};
@@ -22,13 +22,15 @@ pub struct Named {
 }
 
 /// List the volumes in the trash, oldest first
-#[utoipa::path(get, path = "/v1/trash", tag = "volumes", operation_id = "list_trash", params(Paging, Named, Labelled),
+#[utoipa::path(get, path = "/v1/trash", tag = "volumes", operation_id = "list_trash",
+    params(Paging, Named, Labelled, Measuring),
     responses((status = 200, body = Page<TrashedVolume>)))]
 pub async fn list(
     call: Call,
     Query(paging): Query<Paging>,
     Query(named): Query<Named>,
     Query(labelled): Query<Labelled>,
+    Query(measuring): Query<Measuring>,
 ) -> Result<Answer<Page<TrashedVolume>>, Error> {
     let (limit, selector) = (paging.limit()?, labelled.selector()?);
     let (deleted_ms, id) = two_numbers(paging.after.as_deref())?;
@@ -37,9 +39,13 @@ pub async fn list(
     let is_wanted = |volume: &TrashedVolume| {
         name.as_ref().is_none_or(|name| *name == volume.name) && selector.matches(&volume.labels)
     };
-    let found = call.replicated.read(|state| {
+    let mut found: Vec<TrashedVolume> = call.replicated.read(|state| {
         state.trash_after((deleted_ms, VolumeId(id)), call.scope().0).filter(is_wanted).take(limit + 1).collect()
     });
+    if measuring.space {
+        let measured = call.measurement().await;
+        found.iter_mut().for_each(|volume| volume.space = measured.volumes.get(&volume.id).copied());
+    }
     Ok(Answer(page(found, limit, |volume| format!("{}.{}", volume.deleted_ms, volume.id))))
 }
 

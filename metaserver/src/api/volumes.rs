@@ -78,10 +78,31 @@ pub struct Selection {
     images: bool,
 }
 
+/// Whether to measure volumes.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct Measuring {
+    /// Add `space`. The response may then take a second longer.
+    #[serde(default)]
+    #[param(required = false)]
+    pub space: bool,
+}
+
+impl Measuring {
+    async fn fill(&self, call: &Call, volumes: &mut [VolumeInfo]) {
+        if self.space {
+            let measured = call.measurement().await;
+            volumes
+                .iter_mut()
+                .for_each(|volume| volume.space = measured.volumes.get(&volume.id).copied().map(Box::new));
+        }
+    }
+}
+
 /// List volumes, by name
 ///
 /// A page may have fewer items than `limit` although more follow: continue until `next` is absent.
-#[utoipa::path(get, path = "/v1/volumes", tag = "volumes", params(Paging, Labelled, Selection),
+#[utoipa::path(get, path = "/v1/volumes", tag = "volumes", params(Paging, Labelled, Selection, Measuring),
     operation_id = "list_volumes",
     responses((status = 200, body = Page<VolumeInfo>)))]
 pub async fn list(
@@ -89,6 +110,7 @@ pub async fn list(
     Query(paging): Query<Paging>,
     Query(selection): Query<Selection>,
     Query(labelled): Query<Labelled>,
+    Query(measuring): Query<Measuring>,
 ) -> Result<Answer<Page<VolumeInfo>>, Error> {
     let (limit, selector) = (paging.limit()?, labelled.selector()?);
     let after = paging.after.as_deref().unwrap_or_default();
@@ -96,16 +118,23 @@ pub async fn list(
     fill(&call, &mut volumes);
     let mut page = page(volumes, limit, |v| v.name.clone());
     page.items.retain(|volume| (selection.images || !volume.image) && selector.matches(&volume.labels));
+    measuring.fill(&call, &mut page.items).await;
     Ok(Answer(page))
 }
 
 /// Get a volume, or a snapshot as a read-only volume
 #[utoipa::path(get, path = "/v1/volumes/{name}", tag = "volumes", operation_id = "get_volume",
-    params(("name" = String, Path, description = "The volume, or VOLUME@NAME of a snapshot")),
+    params(("name" = String, Path, description = "The volume, or VOLUME@NAME of a snapshot"), Measuring),
     responses((status = 200, body = VolumeInfo)))]
-pub async fn show(call: Call, Path(name): Path<String>) -> Result<Answer<VolumeInfo>, Error> {
+pub async fn show(
+    call: Call,
+    Path(name): Path<String>,
+    Query(measuring): Query<Measuring>,
+) -> Result<Answer<VolumeInfo>, Error> {
     call.barrier.pass().await?;
-    Ok(Answer(look_at(&call, &name)?))
+    let mut volume = look_at(&call, &name)?;
+    measuring.fill(&call, std::slice::from_mut(&mut volume)).await;
+    Ok(Answer(volume))
 }
 
 /// Change the labels, deletion protection, failover policy, class or copies of a volume
@@ -349,7 +378,7 @@ fn check_unused(volume: &VolumeInfo, is_up: impl FnOnce(NodeId) -> bool) -> Resu
     if !is_up(attachment.node) {
         return Ok(());
     }
-    let process = front_end.process.map_or_else(|| "a process".into(), |pid| format!("process {pid}"));
+    let process = front_end.user();
     let (name, node) = (&volume.name, &attachment.node_name);
     if volume.is_served_by_target() {
         let advice = format!("log its initiators out, or remove them with `levee volume disallow {name} --all`");

@@ -3,19 +3,18 @@
 //! Nothing is remembered here. Daemons count from their start and the state knows how far each is booked, so a new
 //! leader continues without a gap. Clusters that use neither projects nor quotas are not measured.
 
+use super::daemons::ask_nodes;
+use super::space;
 use crate::app::App;
-use crate::leader::planning::sizes_at;
 use crate::limits::{IO_WAIT, METER_PAUSE, METER_REST, SIZES_WAIT};
 use crate::origin::Origin;
 use levee_client::DaemonHttp;
 use levee_meta_state::limits::MAX_READINGS;
 use levee_meta_state::{Reading, RecordUsage, State};
-use levee_proto::NodeId;
 use levee_proto::api::NodeIo;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
-use tokio::task::{JoinSet, spawn_blocking};
-use tokio::time::{sleep, timeout};
+use std::time::Instant;
+use tokio::time::sleep;
 
 type Readings = Vec<(String, Reading)>;
 
@@ -56,32 +55,6 @@ async fn io(app: &App) -> Readings {
     ask_nodes(app, IO_WAIT, ask).await.into_iter().flat_map(readings).collect()
 }
 
-async fn stored(app: &App) -> Readings {
-    let ask = |http: DaemonHttp, name: String, url: String| async move { sizes_at(&http, &name, &url).await };
-    let answers = ask_nodes(app, SIZES_WAIT, ask).await;
-    let frozen = app.replicated.read(State::freeze);
-    let sums = spawn_blocking(move || {
-        let answered = answers.iter().map(|(node, _)| *node).collect();
-        frozen.stored(&answers.into_iter().flat_map(|(_, sizes)| sizes).collect(), &answered)
-    });
-    sums.await.unwrap_or_default()
-}
-
-/// The answers of the nodes that give one in time. `ask` gets the name and the URL of each.
-async fn ask_nodes<T, F>(app: &App, wait: Duration, ask: impl Fn(DaemonHttp, String, String) -> F) -> Vec<(NodeId, T)>
-where
-    T: Send + 'static,
-    F: Future<Output = anyhow::Result<T>> + Send + 'static,
-{
-    let mut asked = JoinSet::new();
-    for id in app.observed_state(|state, observed, now| observed.alive(state, now)) {
-        let node = app.replicated.read(|state| state.node(id).map(|node| (node.name.clone(), node.admin_url.clone())));
-        let Some((name, url)) = node else { continue };
-        let answer = timeout(wait, ask(app.http.clone(), name, url));
-        asked.spawn(async move {
-            let answer = answer.await.unwrap_or_else(|late| Err(late.into()));
-            Some((id, answer.inspect_err(|why| tracing::debug!("node {id} cannot be metered: {why:#}")).ok()?))
-        });
-    }
-    asked.join_all().await.into_iter().flatten().collect()
+async fn stored(app: &Arc<App>) -> Readings {
+    space::recent(app, 2 * SIZES_WAIT).await.projects.clone()
 }

@@ -4,6 +4,7 @@
 //! Plans look at every chunk of the cluster: they are made on a copy of the state, on a thread of their own, so that
 //! commits go on.
 
+use super::daemons::sizes_at;
 use crate::app::App;
 use crate::clock::now_ms;
 use crate::limits::{DEFAULT_TOLERANCE, DISKS_LOOK, DISKS_WAIT, MAX_PLAN, SIZES_WAIT};
@@ -132,19 +133,4 @@ async fn sizes(app: &App) -> BTreeMap<ReplicaId, u64> {
         }
     }
     sizes
-}
-
-/// What one daemon says, page by page.
-pub async fn sizes_at(http: &levee_client::DaemonHttp, name: &str, url: &str) -> anyhow::Result<Vec<(ReplicaId, u64)>> {
-    let (mut all, mut after) = (Vec::new(), String::new());
-    loop {
-        let request = http.node(reqwest::Method::GET, name, url, &format!("/v1/replicas{after}"));
-        let answer = levee_client::ask(request).await?;
-        let page: Page<ReplicaSize> = serde_json::from_slice(&answer)?;
-        all.extend(page.items.iter().map(|one| (one.replica, one.bytes)));
-        match page.next {
-            Some(next) if !page.items.is_empty() => after = format!("?after={next}"),
-            _ => return Ok(all),
-        }
-    }
 }

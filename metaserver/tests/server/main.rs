@@ -22,6 +22,7 @@ mod projects;
 mod recover;
 mod repair;
 mod requests;
+mod restores;
 mod sample;
 mod schedules;
 mod security;

@@ -27,7 +27,10 @@ fn every_option_is_explained() {
 fn it_is_accepted_with_each_of_its_options() {
     for text in levee_options::sample::variants(&sample()) {
         // These options need each other.
-        let text = if text.contains("\noidc-") { text.replace("\n#oidc-", "\noidc-") } else { text };
+        let text = ["oidc-", "dashboard-"].into_iter().fold(text, |text, group| {
+            let set = format!("\n{group}");
+            if text.contains(&set) { text.replace(&format!("\n#{group}"), &set) } else { text }
+        });
         let args = parse(&text).unwrap_or_else(|e| panic!("{e}"));
         assert_eq!(args.id, 1);
         args.members("").unwrap_or_else(|e| panic!("{e}"));

@@ -30,7 +30,7 @@ fn read_page(command: &str, page: &str, facts: &mut Facts) -> Vec<String> {
         let (head, text) = entry.split_once("  ").unwrap_or((&entry, ""));
         let (head, text) = (head.trim(), text.split_whitespace().collect::<Vec<_>>().join(" "));
         let name = match section {
-            "Commands" if head != "help" => {
+            _ if section.to_lowercase().ends_with("commands") && head != "help" => {
                 subcommands.push(format!("{command} {head}"));
                 format!("command {head}")
             }

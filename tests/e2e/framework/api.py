@@ -34,6 +34,12 @@ class Api:
         except (OSError, ValueError) as e:
             return 0, str(e)
 
+    def send(self, method, url, document=None):
+        """Makes a request that must succeed."""
+        body, headers = json.dumps(document).encode(), {**self.headers, "Content-Type": "application/json"}
+        request = urllib.request.Request(url, None if document is None else body, headers, method=method)
+        self.opener.open(request, timeout=TIMEOUT_S).close()
+
     def get_json(self, url, path):
         status, text = self.get(url, path)
         try:

@@ -13,6 +13,7 @@ def check_all_advice_is_understood(directory, closed_port):
     }
     assert len(commands) > 30
     commands = {command.replace("{initiator}", "iqn.2026-01.test:a") for command in commands}
+    commands = {command.replace("{content}", "current") for command in commands}
     filled = [re.sub(r"\{\w*\}|\bID\b", "1", command.replace("{option}", " --node 1")) for command in commands]
     results = [paste(command, directory, LEVEE_CLUSTER=f"http://127.0.0.1:{closed_port}") for command in filled]
     assert [done.args for done in results if done.returncode == WRONG_USAGE] == []

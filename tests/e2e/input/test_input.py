@@ -90,7 +90,7 @@ def options_of(*command):
     for at, placeholder in enumerate(re.findall(r"^  [<\[]([^\s>\]]+)", sections.get("Arguments", ""), re.MULTILINE)):
         yield Option(command, "", placeholder, ("1",) * at)
     for title, body in sections.items():
-        if title == "Commands" or len(command) == 1 and not re.search(r"ptions|xample|rguments|nvironment", title):
+        if title.lower().endswith("commands"):
             for name in re.findall(r"^  ([a-z][\w-]*)  ", body, re.MULTILINE):
                 yield from options_of(*command, name) if name != "help" else ()
 
@@ -177,7 +177,13 @@ def check_files(cluster, directory):
     secured = ["levee", "volume", "list", f"--cluster={url}"]
     cluster.levee("volume", "create", "lun", "--size=64M", "--copies=1")
     allow = ["levee", "--dir", cluster.directory, "volume", "allow", "lun", "iqn.2026-01.test:a"]
+    pem, key = directory / "site.pem", directory / "site.key"
+    new_key = ["-newkey", "ed25519", "-noenc", "-keyout", key]
+    subprocess.run(["openssl", "req", "-x509", "-subj", "/CN=site", *new_key, "-out", pem], check=True)
+    dashboard = ["levee-metad", "--check-config", "--id=1", "--dir=meta", "--dashboard-listen=127.0.0.1:1"]
     readers = {
+        "--dashboard-certificate": (pem.read_text(), [*dashboard, f"--dashboard-key={key}"]),
+        "--dashboard-key": (key.read_text(), [*dashboard, f"--dashboard-certificate={pem}"]),
         "--token-file": (token, secured),
         "--ca-file": (ca, [*secured, f"--token-file={cluster.directory}/admin.token"]),
         "--key-file": ((directory / "key").read_text(), ["levee", "backup", "list", "--repository=repository"]),

@@ -21,7 +21,10 @@ DAEMONS = ["meta-1", "node-1"]
 GROUPS = 40
 # A retry can be the first use of a route or a status. Their number is fixed, unless a route contains an id.
 BY_ROUTE = re.compile(r'levee_meta_requests_total\{method="[A-Z]+",route="/v1/[a-z_/{}-]+",status="\d+"\}')
-# For the allocator's pages, and for the ring of recent changes, which fills up.
+# It exists only while the volume is busy enough, which depends on the machine's load.
+BUSY_CHUNK = re.compile(r'levee_volume_hot_chunk_requests_per_second\{volume="v\d+",chunk="0"\}')
+# The storage daemons grow by up to 10 MiB in the first two minutes, and then vary by 3 MiB.
+WARM_UP_KIB = 16 << 10
 MEMORY_SLACK_KIB = 8 << 10
 
 
@@ -33,14 +36,27 @@ def series(site):
     urls = [f"https://127.0.0.1:{port}{path}" for path in ("/metrics", "/v1/nodes/1/daemon/metrics")]
     texts = [urlopen(Request(url, headers=headers), context=trusting).read().decode() for url in urls]
     lines = [line for text in texts for line in text.splitlines()]
-    return {line.rpartition(" ")[0] for line in lines if not line.startswith("#") and not BY_ROUTE.match(line)}
+    samples = [line for line in lines if not (line.startswith("#") or BY_ROUTE.match(line) or BUSY_CHUNK.match(line))]
+    return {line.rpartition(" ")[0] for line in samples}
+
+
+def memory_kib(site):
+    pids = [*map(site.cluster.pid, DAEMONS), site.replicator.pid]
+    return [int(re.search(r"RssAnon:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())[1]) for pid in pids]
+
+
+def memory_at_rest_kib(site):
+    """The least of several samples, because the buffers of running cycles grow with the machine's load."""
+    samples = []
+    for _ in range(15):
+        time.sleep(1)
+        samples.append(memory_kib(site))
+    return [min(of_one) for of_one in zip(*samples, strict=True)]
 
 
 def footprint(site):
     cluster = site.cluster
-    pids = [*map(cluster.pid, DAEMONS), site.replicator.pid]
     return {
-        "memory": [int(re.search(r"RssAnon:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())[1]) for pid in pids],
         "audit records": len(cluster.output("--json", "audit").splitlines()),
         "log bytes": sum((cluster.directory / f"log/{daemon}.log").stat().st_size for daemon in DAEMONS),
     }
@@ -67,7 +83,7 @@ def test_cycles(cluster, reserve_ports):
             footprint(site)
         footprints, seen, sent = [], [set(), set()], sent_bytes(sites[0])
         done = polls = 0
-        for goal in (cycles // 10, cycles):
+        for goal in (cycles // 10, cycles // 2, cycles):
             progressed = time.monotonic()
             while done < goal:
                 for disk in disks:
@@ -83,10 +99,13 @@ def test_cycles(cluster, reserve_ports):
                 for known, site in zip(seen, sites, strict=True):
                     known |= series(site)
             both = zip(seen, sites, strict=True)
-            footprints.append([{**footprint(site), "series": set(known)} for known, site in both])
+            footprints.append(
+                [{"memory": memory_at_rest_kib(site), **footprint(site), "series": set(known)} for known, site in both]
+            )
     print(json.dumps(footprints, default=len))
-    for early, late in zip(*footprints, strict=True):
+    for early, halfway, late in zip(*footprints, strict=True):
         assert late["audit records"] == early["audit records"]
         assert late["series"] == early["series"]
         assert late["log bytes"] - early["log bytes"] <= 10 * cycles
-        assert all(now <= then + MEMORY_SLACK_KIB for then, now in zip(early["memory"], late["memory"], strict=True))
+        for before, slack in ((early, WARM_UP_KIB), (halfway, MEMORY_SLACK_KIB)):
+            assert all(now <= then + slack for then, now in zip(before["memory"], late["memory"], strict=True))

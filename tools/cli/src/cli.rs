@@ -6,11 +6,13 @@ mod cold;
 mod csi;
 mod failover;
 mod fleet;
+mod groups;
 #[cfg(test)]
 mod guide_tests;
 mod image;
 mod init;
 mod iscsi;
+mod join;
 mod key;
 mod libvirt;
 mod listing;
@@ -28,6 +30,7 @@ mod schedule;
 mod security;
 mod snapshot;
 mod storage;
+mod support;
 mod top;
 mod transfer;
 mod trash;
@@ -38,9 +41,11 @@ pub use cluster::Cluster;
 pub use cold::{ColdOptions, PackVolume, TypeCold, VolumeCold};
 pub use csi::{Csi, CsiMode};
 pub use fleet::{Fleet, FleetCommand, Move};
+pub use groups::with_groups;
 pub use image::{Image, ImageImport, ImportOci, NewImage};
 pub use init::{Init, InitCheck, InitCommand, InitPlan};
 pub use iscsi::{Allow, Disallow, Target};
+pub use join::{Join, ReplaceNode};
 pub use key::{Encrypt, Key};
 pub use libvirt::LibvirtHook;
 #[cfg(test)]
@@ -58,10 +63,11 @@ pub use qos::{Qos, Type};
 pub use replication::{GroupSettings, Replication, Replicator};
 pub use schedule::{Kept, Schedule};
 pub use security::{Ca, Pace, Security, Token};
-pub use snapshot::Snapshot;
+pub use snapshot::{Freeze, Snapshot};
 pub use storage::{SetType, SetVolume};
+pub use support::SupportBundle;
 pub use top::Top;
-pub use transfer::{FileFormat, Place, SourceFile, TargetFile};
+pub use transfer::{FileFormat, Place, SourceFile, TargetFile, VolumeExport, VolumeImport};
 pub use trash::{Marks, Trash};
 pub use volume::{Create, Measure, Volume};
 
@@ -171,6 +177,8 @@ Examples:
   levee doctor
   levee doctor --json")]
     Doctor,
+    /// Write the cluster's state and this host's logs to one file, without secrets
+    SupportBundle(SupportBundle),
     /// Show the busiest volumes, chunks, disks and nodes
     Top(Top),
     /// Create, show, attach and check volumes
@@ -185,7 +193,7 @@ Examples:
     /// Take and delete snapshots on a schedule
     #[command(subcommand)]
     Schedule(Schedule),
-    /// Manage volume types, which are named sets of I/O limits
+    /// Manage volume types: named I/O limits, disk class, copies and cold policy
     #[command(subcommand)]
     Type(Type),
     /// Limit the I/O of a volume or a project
@@ -211,7 +219,7 @@ Examples:
     /// Manage the meta servers
     #[command(subcommand)]
     Meta(Meta),
-    /// List, drain and remove storage nodes
+    /// List, add, drain, replace and remove storage nodes
     #[command(subcommand)]
     Node(Node),
     /// List, add, drain, replace and remove disks

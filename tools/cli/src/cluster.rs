@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 /// Environment variable with the URLs of the meta servers.
 pub const CLUSTER_VARIABLE: &str = "LEVEE_CLUSTER";
-const PROJECT_VARIABLE: &str = "LEVEE_PROJECT";
+pub const PROJECT_VARIABLE: &str = "LEVEE_PROJECT";
 const DEFAULT_URL: &str = "http://127.0.0.1:7400";
 const HINT: &str = "`levee up` starts a cluster on this machine";
 
@@ -90,7 +90,7 @@ impl ClusterConfig for Global {
 /// The project to work within. Commands about the cluster itself have none: they must see all volumes.
 pub fn project(cli: &Cli) -> Result<Option<String>, Usage> {
     use Command::*;
-    if matches!(cli.command, Status | Doctor | Node(_) | Disk(_) | Replicator(_)) {
+    if matches!(cli.command, Status | Doctor | SupportBundle(_) | Node(_) | Disk(_) | Replicator(_)) {
         return Ok(None);
     }
     match given::variable(PROJECT_VARIABLE).filter(|_| cli.global.project.is_none()) {

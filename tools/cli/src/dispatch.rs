@@ -5,14 +5,15 @@ use crate::cli::{
 };
 use crate::cluster;
 use crate::commands::{
-    attach, audit, backup, capacity, clones, cold, deprecated, diff, diff_stream, disk, doctor, events, fleet, freeze,
-    image, image_mount, initiators, key, latency, lists, login, maintenance, map, marks, meta, migrate, mount, node,
-    placement, project, qemu, qos, rebalance, replication, salvage, schedule, security, serve, snapshot, status,
-    storage, test_link, token, top, transfer, trash, verify, version, volume,
+    attach, audit, backup, capacity, clones, cold, deprecated, diff, diff_stream, disk, disk_show, doctor, events,
+    fleet, freeze, image, image_mount, initiators, join, key, latency, lists, login, maintenance, map, marks, meta,
+    migrate, mount, node, placement, project, qemu, qos, rebalance, replace, replication, salvage, schedule, security,
+    serve, snapshot, status, storage, test_link, token, top, transfer, trash, verify, version, volume,
 };
 use crate::init;
 use crate::local;
 use crate::output::Output;
+use crate::support;
 use clap::CommandFactory;
 use levee_host::nodes;
 use levee_options::pages::Shell;
@@ -39,7 +40,7 @@ async fn dispatch(cli: Cli, out: &Output) -> anyhow::Result<()> {
         Command::Volume(command) => run_volume(command, &cli, out).await,
         Command::Trash(command) => trash::run(command, &cluster::connect(global)?, out).await,
         Command::Snapshot(command) => run_snapshot(command, &cli, out).await,
-        Command::Schedule(command) => schedule::run(command, &cluster::connect(global)?, out).await,
+        Command::Schedule(command) => schedule::run(command, &cluster::connect(global)?, global, out).await,
         Command::Project(command) => project::run(command, &cluster::connect(global)?, out).await,
         Command::Type(command) => qos::types(command, &cluster::connect(global)?, out).await,
         Command::Qos(command) => qos::run(command, &cluster::connect(global)?, out).await,
@@ -69,6 +70,7 @@ async fn dispatch(cli: Cli, out: &Output) -> anyhow::Result<()> {
         Command::Key(command) => key::run(command, &cluster::connect(global)?, out).await,
         Command::Audit { after } => audit::audit(&cluster::connect(global)?, *after, out).await,
         Command::Doctor => doctor::doctor(&cluster::connect(global)?, out).await,
+        Command::SupportBundle(args) => support::bundle(args, global, out).await,
         Command::Version => version::show(cluster::connect(global), out).await,
         Command::Completion { shell } => completion(*shell, out),
         Command::Map(args) => map::map(args, global, out).await,
@@ -95,6 +97,7 @@ async fn run_disk(command: &Disk, cli: &Cli, out: &Output) -> anyhow::Result<()>
     let id = async |which: &WhichDisk| disk::resolve(&meta, &which.disk).await;
     let (change, state) = match command {
         Disk::List(how) => return lists::shown(how, async || lists::disks(&meta, how, out).await).await,
+        Disk::Show(which) => return disk_show::show(&meta, id(which).await?, out).await,
         Disk::Add(args) => return disk::add(&meta, &nodes::find(&meta, &args.node).await?.name, &args.disk, out).await,
         Disk::Drain { change, how } => {
             return disk::drain(&meta, id(&change.which).await?, change.reason.as_deref(), how, out).await;
@@ -115,6 +118,8 @@ async fn run_node(command: &Node, cli: &Cli, out: &Output) -> anyhow::Result<()>
     match command {
         Node::List(how) => lists::shown(how, async || lists::nodes(&meta, how, out).await).await,
         Node::Show { name } => node::show(&meta, name, out).await,
+        Node::Add(args) => join::add(&meta, &args.join, out).await,
+        Node::Replace(args) => replace::replace(&meta, args, out).await,
         Node::Token { name, expires } => token::join(&meta, Principal::Node(name.clone()), *expires, out).await,
         Node::Drain(args) => node::drain(&meta, args, out).await,
         Node::TestLink { from, to } => test_link::run(&meta, from, to, out).await,
@@ -151,10 +156,15 @@ async fn run_maintenance(command: &Maintenance, cli: &Cli, out: &Output) -> anyh
 }
 
 async fn run_snapshot(command: &Snapshot, cli: &Cli, out: &Output) -> anyhow::Result<()> {
+    if let Snapshot::Create { freeze, timeout, .. } = command
+        && freeze.keeper
+    {
+        return freeze::keep(freeze, *timeout);
+    }
     let meta = cluster::connect(&cli.global)?;
     match command {
         Snapshot::Create { names, timeout, marks, freeze } => {
-            let frozen = if *freeze { freeze::all(&meta, names, &cli.global, *timeout).await? } else { Vec::new() };
+            let frozen = freeze::all(&meta, names, freeze, &cli.global, *timeout).await?;
             snapshot::create(&meta, names, marks, *timeout, frozen, out).await
         }
         Snapshot::List { volume, measure, how } => {
@@ -230,10 +240,8 @@ async fn run_volume(command: &Volume, cli: &Cli, out: &Output) -> anyhow::Result
         }
         Volume::Detach { name, force } => volume::detach(&meta, name, *force, out).await,
         Volume::Migrate(args) => migrate::migrate(&meta, args, out).await,
-        Volume::Import { source, volume, overwrite, place } => {
-            transfer::import(&meta, source, volume, *overwrite, place, out).await
-        }
-        Volume::Export { volume, target, place } => transfer::export(&meta, volume, target, place, out).await,
+        Volume::Import(args) => transfer::import(&meta, args, out).await,
+        Volume::Export(args) => transfer::export(&meta, args, out).await,
         Volume::Verify { name, timeout } => verify::verify(&meta, name, *timeout, out).await,
     }
 }

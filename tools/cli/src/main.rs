@@ -17,9 +17,11 @@ mod limits;
 mod local;
 mod login;
 mod output;
+mod support;
 mod table;
 mod values;
 
+use clap::error::ErrorKind::{DisplayHelp, DisplayHelpOnMissingArgumentOrSubcommand};
 use clap::{CommandFactory, FromArgMatches};
 use std::process::ExitCode;
 
@@ -45,7 +47,13 @@ fn main() -> ExitCode {
 
 fn parse() -> Result<cli::Cli, clap::Error> {
     let mut command = cli::Cli::command();
-    let matches = command.try_get_matches_from_mut(std::env::args_os())?;
+    let matches = command.try_get_matches_from_mut(std::env::args_os()).map_err(|error| match error.kind() {
+        // Grouping renders the help, which other commands should not wait for.
+        DisplayHelp | DisplayHelpOnMissingArgumentOrSubcommand => {
+            cli::with_groups(cli::Cli::command()).try_get_matches().err().unwrap_or(error)
+        }
+        _ => error,
+    })?;
     for warning in levee_options::units::warnings(&command, &matches) {
         eprintln!("levee: warning: {warning}");
     }

@@ -3,7 +3,7 @@
 
 use crate::attachment::is_connected;
 use crate::limits::JOB_WAIT;
-use levee_api_client::{MetaClient, wait_for};
+use levee_api_client::{ClientError, MetaClient, wait_for};
 use levee_proto::api::{BeginJob, JOB_RENEWAL_MS, JobKind, ProblemKind, StreamProgress, VolumeInfo};
 use std::convert::Infallible;
 use std::time::Duration;
@@ -11,6 +11,18 @@ use uuid::Uuid;
 
 /// The level from which on meta servers know marks.
 const LEVEL_OF_JOBS: u32 = 4;
+
+/// The name under which the jobs of this process are recorded.
+pub fn this_command() -> String {
+    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    format!("levee (process {}) on {}", std::process::id(), host.trim())
+}
+
+/// Whether a volume that this command has `created` holds nothing that another command has written.
+pub fn is_disposable(created: &VolumeInfo, now: &VolumeInfo) -> bool {
+    let was_filled = created.is_fresh() && !now.is_fresh();
+    created.id == now.id && now.job.as_ref().map_or(!was_filled, |job| job.by == this_command())
+}
 
 /// A volume that is marked.
 pub struct Marked<'a> {
@@ -22,7 +34,7 @@ pub struct Marked<'a> {
 impl<'a> Marked<'a> {
     /// Refused while another command works on the volume; one that is heard of no more is waited for. None: it cannot
     /// be marked, because it is a snapshot, which is only read, or because the meta servers are older and know of no
-    /// marks.
+    /// marks. An import is refused if another has begun or ended since `volume` was read.
     pub async fn begin(
         meta: &'a MetaClient,
         volume: &'a VolumeInfo,
@@ -41,30 +53,36 @@ impl<'a> Marked<'a> {
         if volume.read_only {
             return Ok(None);
         }
-        let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-        let by = format!("levee (process {}) on {}", std::process::id(), host.trim());
-        let mut request = BeginJob { id: Uuid::new_v4(), kind, by, stream };
+        let mut request = BeginJob { id: Uuid::new_v4(), kind, by: this_command(), stream };
         let name = volume.name.as_str();
-        let begun = wait_for(JOB_WAIT, async || match meta.begin_job(name, &request).await {
+        // Only another import replaces an unfinished one, however long the others wait.
+        let may_give_way =
+            volume.job.as_ref().is_some_and(|job| kind == JobKind::Import || job.kind != JobKind::Import);
+        let (mut conflict, unfinished) = (None, volume.unfinished_import());
+        let begin = async |request: &BeginJob| match kind {
+            JobKind::Import => meta.begin_import(name, request, unfinished).await,
+            JobKind::Export | JobKind::Copy => meta.begin_job(name, request).await,
+        };
+        let begun = wait_for(JOB_WAIT, async || match begin(&request).await {
             Err(error) if request.stream.is_some() && error.is(ProblemKind::Invalid) => {
                 request.stream = None;
                 Ok(None)
             }
-            // While something is connected to the volume, its command is not gone.
-            Err(error)
-                if volume.job.is_some()
-                    && error.is(ProblemKind::Conflict)
-                    && !is_connected(&meta.volume(name).await?) =>
-            {
+            Err(error) if may_give_way && error.is(ProblemKind::Conflict) => {
+                let now = meta.volume(name).await?;
+                now.check_unfinished_import(unfinished).map_err(ClientError::Problem)?;
+                // While something is connected to the volume, its command is not gone.
+                if is_connected(&now) {
+                    return Err(error);
+                }
+                conflict = Some(error);
                 Ok(None)
             }
             begun => begun.map(Some),
         });
         match begun.await {
             Ok(Some(_)) => Ok(Some(Marked { meta, volume: name, request })),
-            Ok(None) => {
-                anyhow::bail!("volume '{name}' is in use by another command: `levee volume show {name}` shows which")
-            }
+            Ok(None) => Err(conflict.map_or_else(|| anyhow::anyhow!("volume '{name}' cannot be reserved"), Into::into)),
             Err(error) => match meta.members().await {
                 Ok(members) if members.level < LEVEL_OF_JOBS => Ok(None),
                 _ => Err(error.into()),

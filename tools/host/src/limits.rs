@@ -4,8 +4,6 @@ use std::time::Duration;
 
 /// Data of one request while a disk is moved between a file and a volume, bytes.
 pub const TRANSFER_PIECE: usize = 1 << 20;
-/// What is tested for zeros, and left out, while a volume is filled, bytes.
-pub const TRANSFER_GRAIN: usize = 64 << 10;
 /// Pieces that may wait between a file and a volume.
 pub const TRANSFER_QUEUE: usize = 16;
 /// How far a volume is read ahead of what is handed on, bytes.

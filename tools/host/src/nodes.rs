@@ -1,10 +1,15 @@
 //! Finds nodes, and those of this host.
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use levee_api_client::MetaClient;
 use levee_proto::NodeId;
-use levee_proto::api::{NodeInfo, NodeState, ProblemKind};
+use levee_proto::api::{NodeCondition, NodeInfo, NodeState, ProblemKind};
+use nix::sys::stat::Mode;
+use nix::unistd::{Group, User, geteuid};
+use std::io::ErrorKind;
 use std::net::{IpAddr, UdpSocket};
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::path::Path;
 use std::time::Duration;
 
 /// Where a volume is attached, and how long its gateway is waited for.
@@ -15,15 +20,56 @@ pub struct Place {
     pub timeout: Duration,
 }
 
-/// A node of this machine. That it counts as up is not enough: its daemon may have died a moment ago.
+/// A node of this machine.
 pub async fn node_here(meta: &MetaClient) -> anyhow::Result<Option<String>> {
-    for node in meta.nodes().await?.into_iter().filter(is_here) {
+    Ok(first_running(meta, meta.nodes().await?.into_iter().filter(is_here).collect()).await)
+}
+
+/// The node of this machine that should serve a volume for which none was named. `None` leaves the choice to the meta
+/// server, also if all nodes are here: it then spreads volumes over them.
+pub async fn preferred(meta: &MetaClient, mut nodes: Vec<NodeInfo>) -> Option<String> {
+    nodes.retain(|node| may_be_up(node) && !node.draining && !node.removed);
+    let (mut here, elsewhere): (Vec<_>, Vec<_>) = nodes.into_iter().partition(is_here);
+    here.retain(|node| !elsewhere.is_empty() && node.condition != NodeCondition::Partitioned);
+    first_running(meta, here).await
+}
+
+/// That a node counts as up is not enough: its daemon may have died a moment ago.
+async fn first_running(meta: &MetaClient, nodes: Vec<NodeInfo>) -> Option<String> {
+    for node in nodes {
         // A project's token may not ask, and has to rely on the node's state.
-        if meta.admin(&node).status().await.err().is_none_or(|e| e.is(ProblemKind::Forbidden)) {
-            return Ok(Some(node.name));
+        let is_up = node.state == NodeState::Up;
+        if meta.admin(&node).status().await.err().is_none_or(|e| e.is(ProblemKind::Forbidden) && is_up) {
+            return Some(node.name);
         }
     }
-    Ok(None)
+    None
+}
+
+/// Whether a volume's socket is on this machine. An error if its directory is closed to this user.
+pub fn has_socket(socket: &Path) -> Result<bool> {
+    match std::fs::metadata(socket) {
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+            bail!("you may not use the socket {}: {}", socket.display(), access_advice(socket))
+        }
+        found => Ok(found.is_ok_and(|found| found.file_type().is_socket())),
+    }
+}
+
+fn access_advice(socket: &Path) -> String {
+    // The innermost directory that can be seen is the one that cannot be entered.
+    let closed = socket.ancestors().find_map(|directory| directory.metadata().ok());
+    let open_to_group = closed.filter(|closed| closed.mode() & Mode::S_IXGRP.bits() != 0 && closed.gid() != 0);
+    let Some(group) = open_to_group.and_then(|closed| Group::from_gid(closed.gid().into()).ok()?) else {
+        return "run this as root, or as the owner of its directory".into();
+    };
+    let user = User::from_uid(geteuid()).ok().flatten().map_or("USER".into(), |user| user.name);
+    format!("join the group {0} with `sudo adduser {user} {0}`, and log in again", group.name)
+}
+
+/// After a change of the meta servers' leader, the state of every node is unknown until its next heartbeat.
+fn may_be_up(node: &NodeInfo) -> bool {
+    node.state != NodeState::Down
 }
 
 /// Whether a node runs on this machine: only here can its address be listened at.
@@ -31,7 +77,7 @@ pub fn is_here(node: &NodeInfo) -> bool {
     let address = host_of(node).and_then(|host| host.parse::<IpAddr>().ok());
     // With `ip_nonlocal_bind` any address can be bound, but it cannot be the source of a route. Nothing is sent.
     let route = |address| UdpSocket::bind((address, 0)).and_then(|socket| socket.connect(socket.local_addr()?));
-    node.state == NodeState::Up && address.is_some_and(|address| route(address).is_ok())
+    may_be_up(node) && address.is_some_and(|address| route(address).is_ok())
 }
 
 /// The address or name of a node's host.
@@ -49,11 +95,13 @@ pub async fn local_node(meta: &MetaClient, named: Option<&str>) -> Result<String
 
 /// A node by its name, or its number.
 pub async fn find(meta: &MetaClient, name: &str) -> anyhow::Result<NodeInfo> {
-    let mut nodes = meta.nodes().await?;
-    let at = nodes.iter().position(|node| node.name == name);
-    let at = at.or_else(|| nodes.iter().position(|node| node.id.to_string() == name));
-    let found = at.map(|at| nodes.swap_remove(at));
+    let found = named(&meta.nodes().await?, name).cloned();
     found.with_context(|| format!("there is no node named '{name}': `levee node list` shows them"))
+}
+
+/// The same among these.
+pub fn named<'a>(nodes: &'a [NodeInfo], name: &str) -> Option<&'a NodeInfo> {
+    nodes.iter().find(|node| node.name == name).or_else(|| nodes.iter().find(|node| node.id.to_string() == name))
 }
 
 /// The name of the node that an option gives by name or number.

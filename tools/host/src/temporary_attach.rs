@@ -9,12 +9,12 @@ use crate::served::Stage;
 use crate::session::VolumeSession;
 use crate::signals::Signals;
 use crate::transfer::{Job, Socket};
-use crate::{attachment, data_map, gateway};
+use crate::{attachment, data_map, diff, gateway};
 use anyhow::Context;
-use levee_api_client::MetaClient;
-use levee_proto::api::{ByteRange, JobKind, StreamProgress, VolumeInfo};
+use levee_api_client::{ClientError, MetaClient};
+use levee_proto::Version;
+use levee_proto::api::{ByteRange, DiffVolume, JobKind, StreamProgress, VolumeInfo};
 use std::cell::Cell;
-use std::os::unix::fs::FileTypeExt;
 use std::path::PathBuf;
 use tokio::sync::oneshot;
 
@@ -27,11 +27,21 @@ pub struct Borrow<'a> {
     /// It is not all that is to be done with the volume: the mark stays.
     pub goes_on: bool,
     pub place: Place,
+    /// The volume as it was when the command decided to overwrite it.
+    pub checked: Option<&'a VolumeInfo>,
+    /// The version of a snapshot that the volume must still be equal to.
+    pub base: Option<Version>,
 }
 
 impl<'a> Borrow<'a> {
     pub fn new(meta: &'a MetaClient, volume: &'a str, kind: JobKind, place: Place) -> Borrow<'a> {
-        Borrow { meta, volume, kind, goes_on: false, place }
+        Borrow { meta, volume, kind, goes_on: false, place, checked: None, base: None }
+    }
+
+    /// For an import, which is refused if the volume was replaced or filled since it was `checked`, or if its
+    /// unfinished import is another.
+    pub fn to_overwrite(meta: &'a MetaClient, checked: &'a VolumeInfo, place: Place) -> Borrow<'a> {
+        Borrow { checked: Some(checked), ..Borrow::new(meta, &checked.name, JobKind::Import, place) }
     }
 
     /// Has `work` done with the volume's socket, on a thread that may block. Signals cancel the job.
@@ -59,7 +69,7 @@ impl<'a> Borrow<'a> {
         let outcome = self.attached(marked.as_ref(), &before, &begun, signals, job, work).await;
         let Some(marked) = marked else { return Ok((outcome?, false)) };
         let (has_stream, advanced) = (marked.has_stream(), marked.advance(job.durable()).await);
-        let unfinished = before.job.as_ref().is_some_and(|job| job.kind == JobKind::Import);
+        let unfinished = before.unfinished_import().is_some();
         match self.kind {
             // Nothing was written, and what was there before is whole.
             JobKind::Import if outcome.is_err() && !begun.get() && !unfinished => marked.end().await?,
@@ -107,6 +117,10 @@ impl<'a> Borrow<'a> {
     async fn free(&self) -> anyhow::Result<VolumeInfo> {
         let name = self.volume;
         let before = settled(self.meta, name).await?;
+        if let Some(checked) = self.checked {
+            anyhow::ensure!(checked.id == before.id, "volume '{name}' was replaced meanwhile");
+            before.check_unfinished_import(checked.unfinished_import()).map_err(ClientError::Problem)?;
+        }
         anyhow::ensure!(
             !before.is_served_by_target(),
             "volume '{name}' is in use over iSCSI: use a snapshot, or run `levee volume disallow {name} --all`"
@@ -155,20 +169,31 @@ impl<'a> Borrow<'a> {
         // Before the mapping, which may take long: the connection tells other commands that this one is alive.
         let socket = Socket::connect(self.socket(session, job).await?).await?;
         let (volume, gateway) = (&session.volume, gateway::find(self.meta, self.volume).await?);
+        self.check_unwritten(volume, &gateway).await?;
         let mapped = match self.kind {
             JobKind::Import => None,
             JobKind::Export | JobKind::Copy => data_map::mapped(&gateway, self.volume, volume, &job.progress).await,
         };
         // Known only now: what a command before this one had on its way is over since that was detached.
-        let fresh = volume.chunks == 0 && volume.parent.is_none() && before.job.is_none();
+        let fresh = volume.is_fresh() && before.job.is_none();
         Ok(Borrowed { socket, mapped, fresh })
+    }
+
+    /// Repeats the command's checks now that it holds the volume: a whole import may have run since.
+    async fn check_unwritten(&self, now: &VolumeInfo, gateway: &gateway::Gateway) -> anyhow::Result<()> {
+        let was_empty = self.checked.is_some_and(|then| then.is_fresh() && then.unfinished_import().is_none());
+        let is_written = match self.base {
+            Some(from) => !diff::ranges(gateway, self.volume, &DiffVolume { from, to: None }).await?.is_empty(),
+            None => was_empty && !now.is_fresh(),
+        };
+        anyhow::ensure!(!is_written, "another command has written to volume '{}' meanwhile", self.volume);
+        Ok(())
     }
 
     async fn socket(&self, session: &VolumeSession, job: &Job) -> anyhow::Result<PathBuf> {
         let served = session.wait(self.meta, Stage::Serving, self.place.timeout, &job.progress).await?;
         let socket = PathBuf::from(&served.socket);
-        let is_socket = std::fs::metadata(&socket).is_ok_and(|found| found.file_type().is_socket());
-        if !is_socket {
+        if !crate::nodes::has_socket(&socket)? {
             let (name, node, path) = (self.volume, &served.node, socket.display());
             anyhow::bail!(
                 "volume '{name}' was served by {node}, but its socket {path} is not on this machine: run this on a \

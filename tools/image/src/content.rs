@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use crate::limits::RAW_BLOCK;
+
 const ZEROS: [u8; 4096] = [0; 4096];
 
 /// Whether all bytes are zero.
@@ -23,6 +25,11 @@ pub fn data_runs(bytes: &[u8], block: usize) -> impl Iterator<Item = Range<usize
         }
         (start < at).then_some(start..at)
     })
+}
+
+/// The size of the blocks of 4 KiB that are not zero.
+pub fn data_bytes(bytes: &[u8]) -> u64 {
+    data_runs(bytes, RAW_BLOCK).map(|run| run.len() as u64).sum()
 }
 
 /// CRC-32C of a disk's content, from its first byte to its last, told in ascending pieces. What is left out is zero.

@@ -1,8 +1,32 @@
-//! Files that hold something else than a disk in a format that is read here. Taken as raw they would make a volume that
-//! looks filled and that nobody can use.
+//! Detects what a file holds, if it is not qcow2. Taken as raw, another format would make a volume that looks filled
+//! and that nobody can use.
 
 use crate::error::Result;
-use crate::file::ReadFile;
+use crate::file::{Access, ReadFile};
+
+/// What can be imported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Content {
+    Raw,
+    Qcow2,
+    /// A single file, which QEMU's driver of this name reads.
+    Qemu(&'static str),
+    /// The text file that lists the extents of a VMDK.
+    Descriptor,
+    Tar,
+}
+
+impl Content {
+    pub fn name(self) -> &'static str {
+        match self {
+            Content::Raw => "raw",
+            Content::Qcow2 => "qcow2",
+            Content::Qemu(driver) => driver,
+            Content::Descriptor => "vmdk",
+            Content::Tar => "tar",
+        }
+    }
+}
 
 /// What a file is, and what helps.
 struct Foreign {
@@ -20,6 +44,7 @@ enum At {
 
 #[derive(Clone, Copy)]
 enum Kind {
+    Supported(Content),
     /// A disk in a format that `qemu-img` reads.
     Image(&'static str),
     /// A disk in a format that its maker's tools read.
@@ -40,18 +65,18 @@ const fn end(before: u64, mark: &'static [u8], kind: Kind) -> Foreign {
 
 const VHD: Kind = Kind::Image("VHD (vpc)");
 const PARALLELS: Kind = Kind::Image("Parallels");
-const VMDK: Kind = Kind::Image("VMDK");
 
 /// Marks of the formats, from their specifications and from QEMU's drivers' documentation.
 const FOREIGN: &[Foreign] = &[
-    start(0, b"KDMV", VMDK),
-    start(0, b"COWD", VMDK),
-    start(0, b"# Disk DescriptorFile", VMDK),
-    start(0, b"vhdxfile", Kind::Image("VHDX")),
+    start(0, b"KDMV", Kind::Supported(Content::Qemu("vmdk"))),
+    start(0, b"COWD", Kind::Image("VMDK snapshot")),
+    start(0, &0xcafe_babeu64.to_le_bytes(), Kind::Image("VMDK snapshot")),
+    start(0, b"# Disk DescriptorFile", Kind::Supported(Content::Descriptor)),
+    start(0, b"vhdxfile", Kind::Supported(Content::Qemu("vhdx"))),
     start(0, b"conectix", VHD),
     end(512, b"conectix", VHD),
     end(511, b"conectix", VHD),
-    start(0x40, &0xbeda_107fu32.to_le_bytes(), Kind::Image("VDI")),
+    start(0x40, &0xbeda_107fu32.to_le_bytes(), Kind::Supported(Content::Qemu("vdi"))),
     start(0, b"QED\0", Kind::Image("QED")),
     start(0, b"QFI\xfb\0\0\0\x01", Kind::Image("QCOW1")),
     start(0, b"WithoutFreeSpace", PARALLELS),
@@ -72,7 +97,7 @@ const FOREIGN: &[Foreign] = &[
     start(0, b"PK\x03\x04", Kind::Archive("zip")),
     start(0, b"7z\xbc\xaf\x27\x1c", Kind::Archive("7z")),
     start(0, b"Rar!\x1a\x07", Kind::Archive("rar")),
-    start(257, b"ustar", Kind::Archive("tar (an OVA is one)")),
+    start(257, b"ustar", Kind::Supported(Content::Tar)),
     start(0, b"070701", Kind::Archive("cpio")),
     start(0, b"070707", Kind::Archive("cpio")),
     start(0, b"!<arch>\n", Kind::Archive("ar or Debian")),
@@ -91,19 +116,35 @@ const PAGES: &[(&[u8], Kind)] = &[
 /// Bytes at the start of a file that are looked at for a page.
 const PAGE_HEAD: usize = 64;
 
-/// Refuses a file that is known to be something else than a raw disk.
-pub(crate) fn check(file: &ReadFile) -> Result<()> {
-    match find(file)? {
-        None => Ok(()),
-        Some(kind) => file.refused(complaint(kind)),
-    }
+/// The foreign format that a file's name claims. The only extent of a flat VMDK is raw.
+pub(crate) fn format_of_name(file: &ReadFile) -> Option<&'static str> {
+    let name = file.path.file_name().filter(|_| file.access != Access::Export)?.to_string_lossy().to_lowercase();
+    let (stem, extension) = name.rsplit_once('.')?;
+    let is_flat = extension == "vmdk" && stem.ends_with("-flat");
+    ["vmdk", "vhdx", "avhdx", "vhd", "vdi", "ova"].into_iter().find(|format| *format == extension && !is_flat)
+}
+
+/// Refuses a file that is known to hold no disk, or one in an unsupported format.
+pub(crate) fn detect(file: &ReadFile) -> Result<Content> {
+    let what = match find(file)? {
+        None => return Ok(Content::Raw),
+        Some(Kind::Supported(content)) => return Ok(content),
+        Some(Kind::Image(name)) => {
+            format!("a {name} image, which is not supported: convert it with `qemu-img convert -O qcow2 FILE NEW`")
+        }
+        Some(Kind::Other(what)) => what.into(),
+        Some(Kind::Compressed(name, tool)) => format!("a file compressed with {name}: unpack it with `{tool}` first"),
+        Some(Kind::Archive(name)) => format!("an archive ({name}): unpack it and import the disk in it"),
+        Some(Kind::Page(name)) => format!("{name}, not a disk: was the download refused?"),
+    };
+    file.refused(format!("this is {what}; --format raw takes the bytes as they are"))
 }
 
 fn find(file: &ReadFile) -> Result<Option<Kind>> {
     for foreign in FOREIGN {
         let at = match foreign.at {
             At::Start(at) => Some(at),
-            At::End(before) => file.len.checked_sub(before),
+            At::End(before) => file.len.checked_sub(before).filter(|_| file.access != Access::Sequential),
         };
         let mut found = [0; 32];
         let found = &mut found[..foreign.mark.len()];
@@ -121,21 +162,6 @@ fn find(file: &ReadFile) -> Result<Option<Kind>> {
     Ok(PAGES.iter().find(|(begin, _)| head.starts_with(begin)).map(|(_, kind)| *kind))
 }
 
-fn complaint(kind: Kind) -> String {
-    let what = match kind {
-        Kind::Image(name) => {
-            format!(
-                "this is a {name} image, which is not supported: convert it with `qemu-img convert -O qcow2 FILE NEW`"
-            )
-        }
-        Kind::Other(what) => format!("this is {what}"),
-        Kind::Compressed(name, tool) => format!("this is a file compressed with {name}: unpack it with `{tool}` first"),
-        Kind::Archive(name) => format!("this is an archive ({name}): unpack it and import the disk in it"),
-        Kind::Page(name) => format!("this is {name}, not a disk: was the download refused?"),
-    };
-    format!("{what}; --format raw takes the bytes as they are")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -147,8 +173,11 @@ mod tests {
         file.write_all(b"").unwrap();
         file.as_file().set_len(len).unwrap();
         file.as_file().write_all_at(bytes, at).unwrap();
-        let file = ReadFile::open(file.path()).unwrap();
-        check(&file).err().map(|e| e.to_string())
+        match detect(&crate::local::open(file.path()).unwrap()) {
+            Ok(Content::Raw) => None,
+            Ok(content) => Some(content.name().into()),
+            Err(error) => Some(error.to_string()),
+        }
     }
 
     #[test]
@@ -160,7 +189,10 @@ mod tests {
                 At::End(before) => LEN - before,
             };
             let why = found(foreign.mark, at, LEN).expect("it was taken");
-            assert!(why.contains("--format raw"), "{why}");
+            match foreign.kind {
+                Kind::Supported(content) => assert_eq!(why, content.name()),
+                _ => assert!(why.contains("--format raw"), "{why}"),
+            }
             assert!(foreign.mark.len() <= 32);
         }
         for page in ["\n <!DOCTYPE html>", "<html>", "\u{feff}<?xml version", "{\"error\": 404}"] {

@@ -1,16 +1,16 @@
 //! Raw files: the disk's bytes as they are, with holes where nothing was ever written.
 
 use std::fs::File;
+use std::io::{ErrorKind, Seek, SeekFrom, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use nix::errno::Errno;
-use nix::unistd::{Whence, lseek};
+use nix::fcntl::{FallocateFlags, fallocate};
 
 use crate::content::data_runs;
 use crate::error::{Error, Result};
 use crate::file::ReadFile;
-use crate::limits::{MAX_SIZE, RAW_BLOCK};
+use crate::limits::{MAX_SIZE, RAW_BLOCK, ZERO_PIECE};
 
 pub(crate) struct RawImage {
     file: ReadFile,
@@ -28,18 +28,8 @@ impl RawImage {
         self.file.len
     }
 
-    /// Where data begins, at `from` or after it.
     pub fn next_data(&self, from: u64) -> Result<Option<u64>> {
-        if from >= self.file.len {
-            return Ok(None);
-        }
-        match lseek(&self.file.file, from as i64, Whence::SeekData) {
-            Ok(at) => Ok(Some((at as u64).max(from)).filter(|at| *at < self.file.len)),
-            Err(Errno::ENXIO) => Ok(None),
-            // Not every file system and device knows its holes.
-            Err(Errno::EINVAL | Errno::EOPNOTSUPP) => Ok(Some(from)),
-            Err(e) => Err(self.file.io("cannot be read", e.into())),
-        }
+        self.file.next_data(from)
     }
 
     pub fn read(&self, offset: u64, into: &mut [u8]) -> Result<()> {
@@ -74,5 +64,61 @@ impl RawWriter {
 
     pub fn finish(self) -> Result<()> {
         self.file.sync_all().map_err(|e| self.failed(e))
+    }
+}
+
+/// Writes every byte of a disk in order, to a pipe or over the old content of a block device.
+pub(crate) struct StreamWriter {
+    file: File,
+    path: PathBuf,
+    size: u64,
+    position: u64,
+    /// It is a block device that may be able to zero a range without being sent the zeros.
+    can_unmap: bool,
+}
+
+impl StreamWriter {
+    pub fn new(file: File, path: &Path, size: u64, is_device: bool) -> StreamWriter {
+        StreamWriter { file, path: path.to_owned(), size, position: 0, can_unmap: is_device }
+    }
+
+    fn failed(&self, source: std::io::Error) -> Error {
+        Error::Io { path: self.path.clone(), what: "cannot be written", source }
+    }
+
+    pub fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<()> {
+        self.zero_until(offset).and_then(|()| self.file.write_all(bytes)).map_err(|e| self.failed(e))?;
+        self.position += bytes.len() as u64;
+        Ok(())
+    }
+
+    fn zero_until(&mut self, end: u64) -> std::io::Result<()> {
+        if self.position >= end {
+            return Ok(());
+        }
+        // On a block device this either makes the range read as zeros, or fails.
+        let punch = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
+        self.can_unmap =
+            self.can_unmap && fallocate(&self.file, punch, self.position as i64, (end - self.position) as i64).is_ok();
+        if self.can_unmap {
+            self.position = self.file.seek(SeekFrom::Start(end))?;
+            return Ok(());
+        }
+        let zeros = vec![0; ZERO_PIECE];
+        while self.position < end {
+            let len = (end - self.position).min(ZERO_PIECE as u64);
+            self.file.write_all(&zeros[..len as usize])?;
+            self.position += len;
+        }
+        Ok(())
+    }
+
+    pub fn finish(mut self) -> Result<()> {
+        self.zero_until(self.size).map_err(|e| self.failed(e))?;
+        match self.file.sync_all() {
+            // A pipe cannot be synced.
+            Err(e) if e.kind() == ErrorKind::InvalidInput => Ok(()),
+            synced => synced.map_err(|e| self.failed(e)),
+        }
     }
 }

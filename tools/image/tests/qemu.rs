@@ -187,9 +187,9 @@ fn a_name_that_contradicts_its_content_is_refused() {
     let wrong = files.path("wrong.raw");
     std::fs::rename(&packed, &wrong).unwrap();
     assert!(matches!(open(&wrong, None), Err(Error::Refused { .. })));
-    assert_eq!(open(&wrong, Some(Format::Qcow2)).unwrap(), Format::Qcow2);
+    assert_eq!(open(&wrong, Some(Format::Qcow2)).unwrap(), "qcow2");
     let wrong = files.path("wrong.qcow2");
     std::fs::copy(&files.raw, &wrong).unwrap();
     assert!(matches!(open(&wrong, None), Err(Error::Refused { .. })));
-    assert_eq!(open(&wrong, Some(Format::Raw)).unwrap(), Format::Raw);
+    assert_eq!(open(&wrong, Some(Format::Raw)).unwrap(), "raw");
 }

@@ -1,6 +1,6 @@
 //! The supported file systems, and their tools.
 
-use crate::program::{Failure, run, run_accepting};
+use crate::program::{Failure, probe, run, run_accepting};
 use anyhow::{Context, Result};
 use std::fs::File;
 use std::os::fd::AsRawFd;
@@ -34,10 +34,8 @@ impl FileSystem {
 
     /// `None` does not mean that the device is blank: its content may be unknown, damaged or unreadable.
     pub(crate) fn on(device: &Path) -> Result<Option<FileSystem>> {
-        const NOTHING_FOUND: i32 = 2;
-        let options = ["--probe", "--output=value", "--match-tag=TYPE"];
-        let name = run_accepting(Command::new("blkid").args(options).arg(device), &[0, NOTHING_FOUND])?;
-        Ok(name.lines().next().map(str::parse).transpose().map_err(|detail| Failure::new("conflict", detail))?)
+        let found = probe(device, "TYPE", None)?.map(|name| name.parse()).transpose();
+        Ok(found.map_err(|detail| Failure::new("conflict", detail))?)
     }
 
     pub(crate) fn grow_mounted(self, device: &Path, target: &Path) -> Result<()> {

@@ -8,12 +8,15 @@ mod command;
 mod file_system;
 mod format;
 mod freeze;
+mod guest;
 mod limits;
+mod partition;
 mod program;
 pub mod table;
 mod volume;
 
 pub use file_system::{FileSystem, Scratch};
 pub use freeze::Frozen;
+pub use guest::{Guest, keep_frozen};
 pub use program::{Failure, Levee, kind, run};
 pub use volume::{Mapping, Mounted, Options, Volume, create_private, mounted_at};

@@ -4,7 +4,7 @@ use anyhow::{Context, Result, anyhow};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 /// How `levee` is run. It inherits the environment.
@@ -65,6 +65,15 @@ pub(crate) fn run_accepting(command: &mut Command, statuses: &[i32]) -> Result<S
         Some(status) if statuses.contains(&status) => Ok(String::from_utf8_lossy(&done.stdout).into()),
         _ => Err(failed(command, &done)),
     }
+}
+
+/// A tag that `blkid` finds on a device, or in the part of it with this offset and size.
+pub(crate) fn probe(device: &Path, tag: &str, part: Option<(u64, u64)>) -> Result<Option<String>> {
+    const NOTHING_FOUND: i32 = 2;
+    let mut blkid = Command::new("blkid");
+    blkid.args(["--probe", "--output=value", "--match-tag", tag]);
+    blkid.args(part.iter().flat_map(|(offset, size)| [format!("--offset={offset}"), format!("--size={size}")]));
+    Ok(run_accepting(blkid.arg(device), &[0, NOTHING_FOUND])?.lines().next().map(String::from))
 }
 
 fn output(command: &mut Command) -> Result<Output> {

@@ -4,7 +4,7 @@ use crate::command::MountCommand;
 use crate::file_system::FileSystem;
 use crate::limits::{GROW_CHECKS, GROW_PAUSE};
 use crate::program::{Failure, Levee};
-use crate::{format, table};
+use crate::{format, partition, table};
 use anyhow::{Context, Result, bail, ensure};
 use levee_proto::api::{Scope, SnapshotName, VolumeUsage, is_valid_full_name};
 use nix::libc::{EBUSY, O_EXCL};
@@ -60,17 +60,24 @@ impl Mapping {
 
     fn carries(&self, mount: &table::Entry) -> bool {
         match self.device.metadata() {
-            Ok(device) => device.rdev() == mount.device,
+            Ok(device) => device.rdev() == mount.device || partition::is_on(mount.device, device.rdev()),
             // A ublk device disappears with its process.
-            Err(_) => self.device == Path::new(&mount.source),
+            Err(_) => {
+                let rest = mount.source.strip_prefix(&*self.device.to_string_lossy());
+                rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('p'))
+            }
         }
     }
 
-    /// Unlike the mount table, this includes mounts in containers.
     fn is_claimed(&self) -> bool {
-        let claim = File::options().read(true).custom_flags(O_EXCL).open(&self.device);
-        claim.is_err_and(|error| error.raw_os_error() == Some(EBUSY))
+        is_claimed(&self.device)
     }
+}
+
+/// Whether the device or one of its partitions is mounted. Unlike the mount table, this includes containers.
+fn is_claimed(device: &Path) -> bool {
+    let claim = File::options().read(true).custom_flags(O_EXCL).open(device);
+    claim.is_err_and(|error| error.raw_os_error() == Some(EBUSY))
 }
 
 /// From `levee volume show`.
@@ -143,13 +150,18 @@ impl<'a> Volume<'a> {
 
     /// Formats a blank volume first. The first writable mount also checks and grows the file system.
     pub fn mount(&self, target: &Path, options: &Options) -> Result<Mounted> {
+        self.mount_part(None, target, options)
+    }
+
+    /// The same, or a partition with this number, which is never formatted.
+    pub fn mount_part(&self, partition: Option<u32>, target: &Path, options: &Options) -> Result<Mounted> {
         let target = &std::path::absolute(target)?;
         let was_mapped = self.mapping_for(target)?.is_some_and(|mapping| mapping.is_usable());
         if !was_mapped {
             table::unmount(target)?;
         }
         // Even a read-only mount has to replay the journal after a crash.
-        let mounted = self.mount_device(&self.mapped(false, false)?, target, options);
+        let mounted = self.mount_device(&self.mapped(false, false)?, partition, target, options);
         if mounted.is_err() && !was_mapped {
             // The first error is the one to tell.
             let _ = self.unmap();
@@ -229,17 +241,48 @@ impl<'a> Volume<'a> {
         self.levee.run(&args)
     }
 
-    fn mount_device(&self, mapping: &Mapping, target: &Path, options: &Options) -> Result<Mounted> {
-        let device = mapping.device.clone();
+    fn partition_device(&self, disk: &Path, number: u32) -> Result<PathBuf> {
+        let all = partition::all(disk)?;
+        ensure!(!all.is_empty(), self.conflict("has no partitions: leave out --partition"));
+        let missing = || self.conflict(&format!("has no partition {number}, but {}", partition::listed(disk, &all)));
+        all.iter().find(|partition| partition.number == number).ok_or_else(missing)?.device(disk)
+    }
+
+    /// `None`: the whole volume has no known content.
+    fn file_system_on(&self, disk: &Path, device: &Path, partition: Option<u32>) -> Result<Option<FileSystem>> {
+        let found = FileSystem::on(device);
+        if let Some(number) = partition {
+            let found = found.with_context(|| format!("cannot mount partition {number} of '{}'", self.name))?;
+            ensure!(found.is_some(), self.conflict(&format!("has no known file system in partition {number}")));
+            return Ok(found);
+        }
+        if !matches!(found, Ok(Some(_))) {
+            let list = partition::listed(disk, &partition::all(disk)?);
+            let choice = format!("has partitions; choose one with `levee mount --partition`: {list}");
+            ensure!(list.is_empty(), self.conflict(&choice));
+        }
+        found.with_context(|| format!("cannot mount volume '{}'", self.name))
+    }
+
+    fn mount_device(
+        &self,
+        mapping: &Mapping,
+        partition: Option<u32>,
+        target: &Path,
+        options: &Options,
+    ) -> Result<Mounted> {
+        let disk = &mapping.device;
+        let device = partition.map_or(Ok(disk.clone()), |number| self.partition_device(disk, number))?;
         let read_only = options.read_only || mapping.read_only || options.flags.iter().any(|flag| flag == "ro");
         let is_wanted = |found| options.file_system.is_none_or(|wanted| wanted == found);
         if let Some(mount) = table::at(target)? {
             let file_system = file_system_of(&mount)?;
-            ensure!(mount.read_only == read_only && is_wanted(file_system), occupied(&mount));
+            let is_same = device.metadata()?.rdev() == mount.device;
+            ensure!(is_same && mount.read_only == read_only && is_wanted(file_system), occupied(&mount));
             return Ok(Mounted { device, file_system, formatted: false, not_grown: None });
         }
+        let found = self.file_system_on(disk, &device, partition)?;
         fs::create_dir_all(target).with_context(|| format!("cannot create the directory {}", target.display()))?;
-        let found = FileSystem::on(&device).with_context(|| format!("cannot mount volume '{}'", self.name))?;
         let file_system = found.or(options.file_system).unwrap_or_default();
         ensure!(is_wanted(file_system), self.conflict(&format!("has another file system: {}", file_system.name())));
         if found.is_none() {
@@ -249,7 +292,7 @@ impl<'a> Volume<'a> {
         let norecovery = mapping.read_only;
         let mount = MountCommand { file_system, device: &device, target, flags: &options.flags, read_only, norecovery };
         let not_grown = match () {
-            () if mapping.is_claimed() => {
+            () if is_claimed(&device) => {
                 mount.run_beside_others(&Path::new(LOCKS).join(format!(".{}", self.name))).map(|()| None)?
             }
             () if read_only || found.is_none() => mount.run().map(|()| None)?,
@@ -267,7 +310,7 @@ impl<'a> Volume<'a> {
         let formatted = format::if_blank(device, file_system, is_blank);
         ensure!(
             formatted.with_context(|| format!("cannot format volume '{}'", self.name))?,
-            self.conflict("holds data but no file system: repair or format it yourself, after `levee map`")
+            self.conflict("holds data but no file system or partitions: examine it after `levee map`")
         );
         Ok(())
     }

@@ -2,16 +2,16 @@
 //!
 //! `levee backup init --help` lists the variables. For `sftp://`, `ssh` logs in as its own configuration says.
 
-use super::Store;
+use super::aws_settings::{configured, variable};
 use super::directory::Directory;
 use super::remote::Remote;
+use super::{Store, s3};
 use crate::limits::{OBJECT_STORE_REQUESTS, REQUEST_TIMEOUT, SFTP_REQUESTS};
 use crate::location::{Location, Protocol};
 use anyhow::{Context, Result, ensure};
 use opendal::services::{Oss, S3, Sftp, Swift};
 use opendal::{HttpTransporter, OperationContext, Operator};
 use opendal_http_transport_reqwest::ReqwestTransport;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 /// S3 needs a region, whether the store has any or not.
@@ -22,8 +22,7 @@ pub fn connect(location: &Location<'_>, text: &str) -> Result<Arc<dyn Store>> {
     Ok(match location {
         Location::Folder(path) => Arc::new(Directory::new(path.clone())),
         Location::ObjectStore(protocol, bucket, prefix) => {
-            let operator = object_store(*protocol, bucket, &format!("/{prefix}"))?;
-            Arc::new(Remote::new(operator, text, false, OBJECT_STORE_REQUESTS))
+            Arc::new(object_store(*protocol, bucket, &format!("/{prefix}"), text)?)
         }
         Location::Sftp(server, path) => {
             let sftp = Sftp::default().endpoint(&format!("ssh://{server}")).root(&format!("/{path}"));
@@ -32,13 +31,16 @@ pub fn connect(location: &Location<'_>, text: &str) -> Result<Arc<dyn Store>> {
     })
 }
 
-fn object_store(protocol: Protocol, bucket: &str, root: &str) -> Result<Operator> {
+fn object_store(protocol: Protocol, bucket: &str, root: &str, text: &str) -> Result<Remote> {
+    let mut checksummed = None;
     let (operator, ca_bundle) = match protocol {
         Protocol::S3 => {
             let region = variable("AWS_REGION").or_else(|| variable("AWS_DEFAULT_REGION"));
-            let region = region.or_else(|| aws_setting("region")).unwrap_or(DEFAULT_REGION.into());
-            let ca_bundle = variable("AWS_CA_BUNDLE").or_else(|| aws_setting("ca_bundle"));
-            (Operator::new(S3::default().bucket(bucket).root(root).region(&region))?, ca_bundle)
+            let region = region.or_else(|| configured("region")).unwrap_or(DEFAULT_REGION.into());
+            let ca_bundle = variable("AWS_CA_BUNDLE").or_else(|| configured("ca_bundle"));
+            let builder = || S3::default().bucket(bucket).root(root).region(&region);
+            checksummed = Some(Operator::new(builder().checksum_algorithm("md5"))?);
+            (Operator::new(builder())?, ca_bundle)
         }
         Protocol::Oss => {
             let endpoint = required("OSS_ENDPOINT", "the address of the object store")?;
@@ -51,8 +53,13 @@ fn object_store(protocol: Protocol, bucket: &str, root: &str) -> Result<Operator
             (Operator::new(swift)?, variable("OS_CACERT"))
         }
     };
-    let transport = HttpTransporter::new(ReqwestTransport::new(client(ca_bundle.as_deref())?));
-    Ok(operator.with_context(OperationContext::new().with_http_transport(transport)))
+    let client = client(ca_bundle.as_deref())?;
+    let connected = |operator: Operator| {
+        let transport = HttpTransporter::new(ReqwestTransport::new(client.clone()));
+        operator.with_context(OperationContext::new().with_http_transport(transport))
+    };
+    let s3 = checksummed.map(|operator| s3::S3 { checksummed: connected(operator), client: client.clone() });
+    Ok(Remote::new(connected(operator), text, false, OBJECT_STORE_REQUESTS).with_s3(s3))
 }
 
 fn client(ca_bundle: Option<&str>) -> Result<reqwest::Client> {
@@ -71,36 +78,6 @@ fn client(ca_bundle: Option<&str>) -> Result<reqwest::Client> {
     Ok(client.build()?)
 }
 
-/// A setting of the selected profile in the configuration file of the AWS tools.
-fn aws_setting(key: &str) -> Option<String> {
-    let path = variable("AWS_CONFIG_FILE").map(PathBuf::from);
-    let text = levee_file::read_text(path.or_else(|| Some(std::env::home_dir()?.join(".aws/config")))?).ok()?;
-    profile_setting(&text, &variable("AWS_PROFILE").unwrap_or("default".into()), key)
-}
-
-fn profile_setting(config: &str, profile: &str, key: &str) -> Option<String> {
-    let config = ini::Ini::load_from_str_noescape(config).ok()?;
-    let default = || config.section(Some(profile)).filter(|_| profile == "default");
-    config.section(Some(format!("profile {profile}"))).or_else(default)?.get(key).map(String::from)
-}
-
-fn variable(name: &str) -> Option<String> {
-    std::env::var(name).ok().filter(|value| !value.is_empty())
-}
-
 fn required(name: &str, what: &str) -> Result<String> {
     variable(name).with_context(|| format!("{name} is not set: it is to be {what}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_region_comes_from_the_selected_profile() {
-        let config = "[default]\nregion = eu-west-1\ns3 =\n  max_bandwidth = 5MB/s\n[profile far]\nregion=ap-east-1\n";
-        let region = |profile| profile_setting(config, profile, "region");
-        assert_eq!([region("default"), region("far")], [Some("eu-west-1".into()), Some("ap-east-1".into())]);
-        assert_eq!(region("other"), None);
-    }
 }

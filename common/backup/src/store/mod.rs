@@ -3,9 +3,12 @@
 //! A store may fail any request, also after carrying it out. Requests for a named file see all earlier writes. Listings
 //! may be late or incomplete, so nothing is deleted on their word alone: see `catalog.rs`.
 
+mod aws_settings;
 mod connect;
 mod directory;
 mod remote;
+mod s3;
+mod signature;
 
 pub use connect::connect;
 
@@ -14,6 +17,7 @@ use bytes::Bytes;
 use std::fmt;
 use std::ops::Range;
 use std::pin::Pin;
+use std::time::Duration;
 
 /// Files are written here, and renamed when they are complete.
 pub const UNNAMED: &str = ".unnamed/";
@@ -39,6 +43,35 @@ pub struct Stat {
     pub len: u64,
     /// By the store's clock.
     pub modified_ms: Option<u64>,
+}
+
+/// The retention of an object under S3 Object Lock.
+#[derive(Clone, Copy, Debug)]
+pub struct Retained {
+    /// Otherwise the mode is governance.
+    pub is_compliance: bool,
+    pub until_ms: u64,
+}
+
+/// The current version of a file in a versioned bucket. Times are by the store's clock.
+#[derive(Clone, Debug)]
+pub struct Version {
+    pub id: Option<String>,
+    pub retained: Option<Retained>,
+    pub has_legal_hold: bool,
+    pub written_ms: u64,
+    pub now_ms: u64,
+}
+
+impl Version {
+    pub fn is_locked(&self) -> bool {
+        self.has_legal_hold || self.retained.is_some_and(|retained| retained.until_ms > self.now_ms)
+    }
+
+    /// From its upload to the end of its retention.
+    pub fn period(&self) -> Option<Duration> {
+        Some(Duration::from_millis(self.retained?.until_ms.saturating_sub(self.written_ms)))
+    }
 }
 
 /// A file or subdirectory in a listing.
@@ -83,6 +116,21 @@ pub trait Store: Send + Sync {
     /// Whether an unmounted disk can break the rule that requests see all earlier writes.
     fn is_file_system(&self) -> bool {
         true
+    }
+
+    /// Whether a response so far has shown that deleted and replaced files stay as old versions.
+    fn keeps_versions(&self) -> bool {
+        false
+    }
+
+    /// `None`: there is no such file, or the store keeps no versions.
+    fn version<'a>(&'a self, _path: &'a str) -> Call<'a, Option<Version>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    /// Sets the retention of a version.
+    fn retain<'a>(&'a self, _path: &'a str, _version: &'a Version, _retained: Retained) -> Call<'a, ()> {
+        Box::pin(async { anyhow::bail!("the store has no Object Lock") })
     }
 }
 

@@ -3,9 +3,10 @@
 //! Requests are retried as a whole. OpenDAL's retry layer would continue a listing that has skipped entries, and its
 //! timeout layer would cancel uploads that make progress.
 
-use super::{Call, Entry, Extent, Progress, Stat, Store, UNNAMED};
+use super::s3::S3;
+use super::{Call, Entry, Extent, Progress, Retained, Stat, Store, UNNAMED, Version};
 use crate::limits::{MIN_UPLOAD_RATE, REQUEST_TIMEOUT, RETRIES, RETRY_DELAY};
-use anyhow::{Result, anyhow};
+use anyhow::{Context, Result, anyhow};
 use bytes::Bytes;
 use futures_lite::StreamExt;
 use opendal::{Error, ErrorKind, Operator};
@@ -26,6 +27,9 @@ pub struct Remote {
     /// Whether a file is visible while it is written, and so needs a temporary name.
     shows_parts: bool,
     has_conditions: AtomicBool,
+    s3: Option<S3>,
+    needs_checksums: AtomicBool,
+    keeps_versions: AtomicBool,
     requests: Semaphore,
     uploads: Mutex<u32>,
 }
@@ -38,9 +42,16 @@ impl Remote {
             location: location.into(),
             shows_parts,
             has_conditions: has_conditions.into(),
+            s3: None,
+            needs_checksums: false.into(),
+            keeps_versions: false.into(),
             requests: Semaphore::new(requests),
             uploads: Mutex::new(0),
         }
+    }
+
+    pub fn with_s3(self, s3: Option<S3>) -> Remote {
+        Remote { s3, ..self }
     }
 
     async fn retry<T, F: Future<Output = opendal::Result<T>>>(&self, request: impl Fn() -> F) -> Result<T> {
@@ -105,9 +116,25 @@ impl Remote {
         timed(request).await.map(drop)
     }
 
+    /// Adds a checksum only for a store that demands one: it costs CPU time, and other stores may not know it.
+    async fn put(&self, path: &str, bytes: Bytes, is_new: bool) -> opendal::Result<()> {
+        let Some(s3) = &self.s3 else { return self.put_by(&self.operator, path, bytes, is_new).await };
+        if !self.needs_checksums.load(Ordering::Relaxed) {
+            match self.put_by(&self.operator, path, bytes.clone(), is_new).await {
+                Err(error) if demands_checksum(&error) => self.needs_checksums.store(true, Ordering::Relaxed),
+                outcome => return outcome,
+            }
+        }
+        self.put_by(&s3.checksummed, path, bytes, is_new).await
+    }
+
+    async fn put_by(&self, operator: &Operator, path: &str, bytes: Bytes, is_new: bool) -> opendal::Result<()> {
+        self.upload(bytes.len(), operator.write_with(path, bytes).if_not_exists(is_new).into_future()).await
+    }
+
     async fn write_once(&self, path: &str, bytes: Bytes) -> opendal::Result<()> {
         if !self.shows_parts {
-            return self.upload(bytes.len(), self.operator.write(path, bytes)).await;
+            return self.put(path, bytes, false).await;
         }
         let unnamed = format!("{UNNAMED}{}", Uuid::new_v4());
         let written = self.upload(bytes.len(), self.operator.write(&unnamed, bytes)).await;
@@ -121,8 +148,7 @@ impl Remote {
 
     /// False: the store has no conditional writes.
     async fn create_once(&self, path: &str, bytes: Bytes) -> opendal::Result<bool> {
-        let len = bytes.len();
-        match self.upload(len, self.operator.write_with(path, bytes).if_not_exists(true).into_future()).await {
+        match self.put(path, bytes, true).await {
             Ok(()) => Ok(true),
             Err(e) if matches!(e.kind(), ErrorKind::ConditionNotMatch | ErrorKind::AlreadyExists) => Ok(true),
             Err(e) if is_unsupported(&e) => Ok(false),
@@ -167,7 +193,10 @@ impl Store for Remote {
 
     fn stat<'a>(&'a self, path: &'a str) -> Call<'a, Option<Stat>> {
         Box::pin(self.retry(move || async move {
-            Ok(if_found(timed(self.operator.stat(path)).await)?.map(|found| Stat {
+            let found = if_found(timed(self.operator.stat(path)).await)?;
+            let has_version = found.as_ref().and_then(|found| found.version()).is_some_and(|id| id != "null");
+            self.keeps_versions.fetch_or(has_version, Ordering::Relaxed);
+            Ok(found.map(|found| Stat {
                 len: found.content_length(),
                 modified_ms: found.last_modified().map(|time| crate::host::unix_ms(time.into())),
             }))
@@ -213,6 +242,30 @@ impl Store for Remote {
     fn is_file_system(&self) -> bool {
         self.shows_parts
     }
+
+    fn keeps_versions(&self) -> bool {
+        self.keeps_versions.load(Ordering::Relaxed)
+    }
+
+    fn version<'a>(&'a self, path: &'a str) -> Call<'a, Option<Version>> {
+        Box::pin(async move {
+            let Some(s3) = &self.s3 else { return Ok(None) };
+            if !self.keeps_versions() {
+                self.stat(path).await?;
+            }
+            if !self.keeps_versions() {
+                return Ok(None);
+            }
+            self.retry(|| async { if_found(timed(s3.version(path)).await) }).await
+        })
+    }
+
+    fn retain<'a>(&'a self, path: &'a str, version: &'a Version, retained: Retained) -> Call<'a, ()> {
+        Box::pin(async move {
+            let s3 = self.s3.as_ref().context("the store has no Object Lock")?;
+            self.retry(|| timed(s3.retain(path, version, retained))).await
+        })
+    }
 }
 
 /// Counts as one for as long as it lives.
@@ -254,6 +307,12 @@ fn if_found<T>(outcome: opendal::Result<T>) -> opendal::Result<Option<T>> {
 fn is_unsupported(error: &Error) -> bool {
     let text = error.to_string();
     error.kind() == ErrorKind::Unsupported || ["status: 501", "NotImplemented"].iter().any(|sign| text.contains(sign))
+}
+
+/// Stores share no error code for this, but they name the header or the feature.
+fn demands_checksum(error: &Error) -> bool {
+    let text = error.message().to_lowercase();
+    ["md5", "checksum", "object lock"].iter().any(|word| text.contains(word))
 }
 
 /// One line with the error's causes, but without the headers of the response.

@@ -40,7 +40,7 @@ async fn deletion_takes_two_runs_a_grace_period_and_a_backup_or_an_option() {
     back_up(repository, "a@1", &[(5, 5)].into()).await;
     repository.delete("a@1").await.unwrap();
     let counts = async |options| {
-        let Cleaned { deleted, marked, skipped } = repository.clean(options).await.unwrap();
+        let Cleaned { deleted, marked, skipped, .. } = repository.clean(options).await.unwrap();
         (deleted.objects, marked.objects, skipped)
     };
     assert_eq!(counts(CleanOptions { allow_empty: false, ..AT_ONCE }).await, (0, 0, true));

@@ -110,6 +110,28 @@ fn files(dir: &Path) -> Vec<std::path::PathBuf> {
     std::fs::read_dir(dir).into_iter().flatten().map(|entry| entry.unwrap().path()).collect()
 }
 
+#[tokio::test]
+async fn an_ordered_read_sends_whole_regions_in_order() {
+    let Place { repository, .. } = &place().await;
+    let (size, blocks) = (SIZE - BLOCK as u64, u64::from(REGION_BLOCKS));
+    // The first region takes longest, and there are more regions than are read at once.
+    let regions: Vec<u64> = (0..40).chain([300, size / REGION]).collect();
+    let model: Model = (0..blocks).chain(regions.iter().map(|it| it * blocks + 7)).map(|block| (block, 9)).collect();
+    let parts = model.keys().map(|block| block * BLOCK as u64..(block + 1) * BLOCK as u64);
+    let backup = write(repository, "v@1", disk(1, size), None, changes(&model, parts)).await.commit().await.unwrap();
+    let (sender, mut receiver) = channel(1);
+    let reading = async {
+        let mut found = vec![];
+        while let Some(Piece { offset, bytes }) = receiver.recv().await {
+            found.push((offset, bytes.len() as u64, bytes[7 * BLOCK]));
+        }
+        found
+    };
+    let (read, found) = tokio::join!(repository.read_in_order(&backup, OnDamage::Fail, sender), reading);
+    assert_eq!(read.unwrap(), []);
+    assert_eq!(found, Vec::from_iter(regions.iter().map(|it| (it * REGION, REGION.min(size - it * REGION), 9))));
+}
+
 /// A few blocks change from one backup to the next, so often that regions come to be in many objects.
 #[tokio::test]
 async fn every_backup_of_a_chain_holds_what_the_disk_held() {

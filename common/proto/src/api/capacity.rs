@@ -89,6 +89,20 @@ pub struct CapacityInfo {
     /// The same for each class that has disks in service.
     #[serde(default)]
     pub classes: Vec<ClassCapacity>,
+    /// Absent until all disks in service have reported, and before release 0.4.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub room: Option<Room>,
+}
+
+/// An estimate of how much more data guests can write while a node can still be lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Room {
+    /// Of one copy.
+    pub bytes: u64,
+    /// The copies that it assumes: three, or one on each node of a smaller cluster.
+    pub copies: u8,
+    /// There are more nodes than copies, and `bytes` leaves the space to re-replicate the largest.
+    pub has_spare_node: bool,
 }
 
 /// Capacity and usage of the disks in service of one class, in bytes.
@@ -104,4 +118,7 @@ pub struct ClassCapacity {
     /// A description of the problem and its remedy, if there is one.
     #[serde(default)]
     pub detail: Option<String>,
+    /// For volumes that are restricted to the class.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub room: Option<Room>,
 }

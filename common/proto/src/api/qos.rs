@@ -2,6 +2,7 @@
 
 use super::storage::StorageSettings;
 use crate::ids::VolumeId;
+use crate::units::{show_size, show_time};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -38,6 +39,15 @@ pub struct IoRates {
 }
 
 impl IoRates {
+    /// Each limit that is set, with its unit.
+    pub fn described(&self) -> Vec<String> {
+        let units = [" IOPS", " read IOPS", " write IOPS", "/s", "/s of reads", "/s of writes"];
+        let show = |(unit, rate): (&str, Option<u64>)| {
+            Some(if unit.ends_with("IOPS") { rate?.to_string() } else { show_size(rate?) } + unit)
+        };
+        units.into_iter().zip(self.each()).filter_map(show).collect()
+    }
+
     /// `rate` is called with the position of each measure.
     pub fn from_fn(rate: impl FnMut(usize) -> Option<u64>) -> IoRates {
         let [iops, read_iops, write_iops, bandwidth, read_bandwidth, write_bandwidth] = std::array::from_fn(rate);
@@ -95,6 +105,22 @@ pub struct IoPolicy {
     /// The volume's part when volumes compete, 1 to 1000; 100 if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub weight: Option<u32>,
+}
+
+impl IoPolicy {
+    pub fn describe(&self) -> String {
+        let mut parts = self.limits.described();
+        parts.extend(self.iops_per_gib.map(|rate| format!("{rate} IOPS per GiB")));
+        parts.extend(self.bandwidth_per_gib.map(|rate| format!("{}/s per GiB", show_size(rate))));
+        if parts.is_empty() {
+            parts.push("no limits".into());
+        }
+        parts.extend(
+            self.burst.map(|burst| format!("bursts of {} % for {}", burst.percent, show_time(burst.seconds.into()))),
+        );
+        parts.extend(self.weight.map(|weight| format!("weight {weight}")));
+        parts.join(", ")
+    }
 }
 
 /// Named settings that volumes can be given.

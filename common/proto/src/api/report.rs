@@ -206,6 +206,9 @@ pub struct FrontEndReport {
     /// Its process on the gateway's host, as far as that is known.
     #[serde(default)]
     pub process: Option<i32>,
+    /// The name of its guest, if it is QEMU with `-name`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub guest: Option<String>,
     /// How long it has been connected.
     #[serde(default)]
     pub seconds: u64,
@@ -223,6 +226,14 @@ pub struct FrontEndReport {
     pub refused: u64,
     #[serde(default)]
     pub last_refusal: Option<String>,
+}
+
+impl FrontEndReport {
+    /// Who is connected, such as `guest 'web' (process 1205)`.
+    pub fn user(&self) -> String {
+        let process = self.process.map_or_else(|| "a process".into(), |pid| format!("process {pid}"));
+        self.guest.as_ref().map_or_else(|| process.clone(), |guest| format!("guest '{guest}' ({process})"))
+    }
 }
 
 /// Most chunks named in one [`VolumeReport`].

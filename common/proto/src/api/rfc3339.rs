@@ -46,6 +46,10 @@ fn parse(text: &str) -> Option<Time> {
     u64::try_from(ms).ok().map(Time).filter(|time| String::from(*time) == text)
 }
 
+pub(super) fn parse_ms(text: &str) -> Option<u64> {
+    parse(text).map(|Time(ms)| ms)
+}
+
 pub fn serialize<S: Serializer>(ms: &u64, to: S) -> Result<S::Ok, S::Error> {
     Time(*ms).serialize(to)
 }

@@ -29,6 +29,10 @@ pub const MAX_SCHEDULE_NAME: usize = MAX_NAME - 1 - STAMP.len();
 pub const BACKUP_REPORT_MS: u64 = 5 * 60_000;
 /// Prefix of the label keys that mark a snapshot as the base of the next backup. Schedules never delete such snapshots.
 pub const BACKUP_BASE_LABEL: &str = "backup-base.";
+/// How long a run of a schedule with `freeze` waits for the hosts to take its snapshots, milliseconds.
+pub const FREEZE_WAIT_MS: u64 = 2 * 60_000;
+/// Key of the label of a scheduled snapshot whose file systems were frozen.
+pub const FROZEN_LABEL: &str = "levee.frozen";
 
 /// The form of the times in names.
 const STAMP: &str = "0000-00-00-0000";
@@ -46,6 +50,10 @@ pub struct Schedule {
     /// Whether its snapshots are backed up, by the host that runs `levee backup run --scheduled`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub backup: bool,
+    /// Whether hosts that run `levee schedule freeze` take the snapshots of their guests, while these are frozen. The
+    /// cluster takes the others two minutes later.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub freeze: bool,
 }
 
 impl Schedule {
@@ -143,6 +151,15 @@ pub struct ScheduleInfo {
     /// Volumes that took over a name which this schedule covered before a rename, and that no schedule protects.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub uncovered: Vec<String>,
+    /// The run whose snapshots the hosts should take now.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        rename = "freeze_due_at",
+        with = "super::rfc3339::option"
+    )]
+    #[schema(value_type = Option<String>, format = DateTime)]
+    pub freeze_due_ms: Option<u64>,
 }
 
 impl ScheduleInfo {
@@ -164,6 +181,12 @@ pub fn is_stamped(text: &str, name: &str) -> bool {
     let stamp = text.strip_prefix(plain_name(name)).and_then(|rest| rest.strip_prefix('-')).unwrap_or_default();
     let fits = |(c, form): (char, char)| if form == '0' { c.is_ascii_digit() } else { c == form };
     stamp.len() == STAMP.len() && stamp.chars().zip(STAMP.chars()).all(fits)
+}
+
+/// The time in a name that [`stamped`] has made, milliseconds since 1970.
+pub fn stamp_ms(text: &str) -> Option<u64> {
+    let stamp = text.get(text.len().checked_sub(STAMP.len())?..)?;
+    super::rfc3339::parse_ms(&format!("{}T{}:{}:00.000Z", stamp.get(..10)?, stamp.get(11..13)?, stamp.get(13..)?))
 }
 
 impl Keep {
@@ -198,6 +221,7 @@ mod tests {
         let name = stamped("nightly", 1_735_689_540_000);
         assert_eq!(name, "nightly-2024-12-31-2359");
         assert!(is_stamped(&name, "nightly"));
+        assert_eq!([&name, "nightly-2024-13-31-2359", "é"].map(stamp_ms), [Some(1_735_689_540_000), None, None]);
         for other in
             ["nightly", "nightly-", "nightly-2024-12-31-235", "nightly-2024-12-31-23x9", "night-2024-12-31-2359"]
         {

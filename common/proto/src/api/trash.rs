@@ -37,6 +37,9 @@ pub struct TrashedVolume {
     pub expires_ms: u64,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
+    /// Only on request (`space=true`), and absent until all its chunks have been measured.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub space: Option<super::VolumeSpace>,
 }
 
 /// Brings a volume back from the trash.

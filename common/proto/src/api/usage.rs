@@ -30,6 +30,22 @@ pub struct VolumeUsage {
     pub recovery_points: Option<u64>,
 }
 
+/// What a volume takes together with its snapshots, in bytes. A clone's figures omit what it reads from its ancestors.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct VolumeSpace {
+    /// One copy of its data, before compression.
+    pub stored: u64,
+    /// All copies, and all fragments of its packs.
+    pub on_disks: u64,
+    /// What its deleted ancestors, or a backup that it was restored from lazily, store. All their clones share that.
+    #[serde(default)]
+    pub deleted_parents: u64,
+    /// Large clusters are measured only every few minutes.
+    #[serde(rename = "measured_at", with = "super::rfc3339")]
+    #[schema(value_type = String, format = DateTime)]
+    pub measured_ms: u64,
+}
+
 /// What only one snapshot needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SnapshotUsage {

@@ -2,8 +2,9 @@
 
 use super::chunks::ChunkInfo;
 use super::encryption::{DataKey, Encryption};
-use super::jobs::VolumeJob;
+use super::jobs::{JobKind, VolumeJob};
 use super::options::VolumeOptions;
+use super::problem::{Problem, ProblemKind};
 use super::qos::VolumeQos;
 use super::report::VolumeReport;
 use super::storage::{ClassChoice, StorageProgress, StorageSettings};
@@ -222,12 +223,41 @@ pub struct VolumeInfo {
     /// Absent for a volume without chunks, and before release 0.4.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redundancy: Option<super::VolumeRedundancy>,
+    /// Only on request (`space=true`), and absent until all its chunks have been measured.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub space: Option<Box<super::VolumeSpace>>,
 }
 
 impl VolumeInfo {
+    /// Whether it has never held anything.
+    pub fn is_fresh(&self) -> bool {
+        self.chunks == 0 && self.parent.is_none()
+    }
+
+    /// The id of an import that is running, or was interrupted.
+    pub fn unfinished_import(&self) -> Option<Uuid> {
+        self.job.as_ref().filter(|job| job.kind == JobKind::Import).map(|job| job.id)
+    }
+
+    /// Fails if an import has begun or ended since the caller saw `expected` as the unfinished one.
+    pub fn check_unfinished_import(&self, expected: Option<Uuid>) -> Result<(), Problem> {
+        if self.unfinished_import() == expected {
+            return Ok(());
+        }
+        let detail = format!("another command has written to volume '{}' meanwhile", self.name);
+        Err(Problem::new(ProblemKind::Conflict, detail))
+    }
+
     /// The command that owns the attachment, if it is a temporary one.
     pub fn attachment_owner(&self) -> Option<Uuid> {
         Some(self.attachment.as_ref()?.temporary?.owner)
+    }
+
+    /// Whether a host should freeze its user for this schedule. Commands and snapshots have nothing to freeze.
+    pub fn is_frozen_by(&self, schedule: &super::Schedule) -> bool {
+        let has_user = self.attachment.as_ref().is_some_and(|it| !it.repair && it.temporary.is_none());
+        let is_writable = !self.read_only && !self.labels.contains_key(super::MOUNT_CLONE_LABEL);
+        schedule.freeze && has_user && is_writable && schedule.covers(&self.name)
     }
 
     pub fn is_served_by_target(&self) -> bool {

@@ -7,6 +7,7 @@ use levee_proto::api::{
     AddDisk, AddedDisk, DaemonStatus, LinkTest, NodeIo, Page, Problem, ProblemKind, RemovedDisk, ReplicaSize, TestLink,
 };
 use levee_proto::{ChunkId, DiskId};
+use std::path::PathBuf;
 use tokio::sync::{mpsc, oneshot};
 
 /// Questions that may wait for the control thread.
@@ -26,6 +27,11 @@ pub enum Ask {
     AddDisk {
         disk: AddDisk,
         answer: oneshot::Sender<Result<AddedDisk, Problem>>,
+    },
+    /// Answers with the disk's path and its failed reads, if the daemon has it.
+    Disk {
+        disk: DiskId,
+        answer: oneshot::Sender<Option<(PathBuf, u64)>>,
     },
     RemoveDisk {
         disk: DiskId,

@@ -1,20 +1,43 @@
 //! Disks that are added and removed through the admin endpoint, and what is on them.
 
 use super::ask::{Ask, Asks, ask, problem};
+use crate::disks::device_of;
 use axum::Json;
 use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
 use levee_client::aliases::is_own_program;
-use levee_proto::api::{AddDisk, AddedDisk, Page, Problem, ProblemKind, RemovedDisk, ReplicaSize};
+use levee_proto::api::{AddDisk, AddedDisk, DiskDetails, Page, Problem, ProblemKind, RemovedDisk, ReplicaSize};
 use levee_proto::{ChunkId, DiskId};
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
+use tokio::sync::{Semaphore, oneshot};
 
 /// Replicas in one page.
 pub const PAGE: usize = 4096;
 /// Replicas in the deprecated list that has no pages.
 const MAX_UNPAGED: usize = 16 * PAGE;
+const DEVICE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Bounds the threads that wait for hung devices.
+static DEVICE_READERS: Semaphore = Semaphore::const_new(16);
+
+pub async fn show(
+    State(asks): State<Asks>,
+    disk: Result<Path<u32>, PathRejection>,
+) -> Result<Json<DiskDetails>, Response> {
+    let Path(id) = disk.map_err(|_| problem(ProblemKind::Invalid, "a disk is named by its number"))?;
+    let found = ask(&asks, |answer| Ask::Disk { disk: DiskId(id), answer }).await?;
+    let missing = || problem(ProblemKind::NotFound, &format!("the node's daemon does not have disk {id}"));
+    let (path, read_errors) = found.ok_or_else(missing)?;
+    let device = async {
+        let (permit, (sender, device)) = (DEVICE_READERS.acquire().await.ok()?, oneshot::channel());
+        // Not a thread of the runtime, which would wait for it at exit.
+        std::thread::Builder::new().spawn(move || drop((sender.send(device_of(&path)), permit))).ok()?;
+        device.await.ok()?
+    };
+    Ok(Json(DiskDetails { read_errors, device: tokio::time::timeout(DEVICE_TIMEOUT, device).await.ok().flatten() }))
+}
 
 pub async fn add(
     State(asks): State<Asks>,

@@ -22,10 +22,12 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use levee_core::shared::SharedBlocks;
+use levee_proto::DiskId;
 use levee_proto::api::{DaemonStatus, DataMap, DiffVolume, NodeIo, ProblemKind, VolumeLatency};
 use levee_trust::tls::ClientCertificate;
 use serde::Serialize;
 use std::future::Future;
+use std::path::PathBuf;
 use std::rc::Rc;
 use tokio::sync::mpsc;
 
@@ -57,6 +59,7 @@ pub async fn listen(admin: Admin) -> Result<impl Future<Output = Result<()>>> {
         .route("/v1/volumes/{name}/usage", post(usage))
         .route("/v1/volumes/{name}/latency", get(latency))
         .route("/v1/disks", post(disks::add))
+        .route("/v1/disks/{id}", get(disks::show))
         .route("/v1/disks/{id}/remove", post(disks::remove))
         .route("/v1/replicas", get(disks::replicas))
         .route("/v1/link-test", post(link_test::handle))
@@ -103,6 +106,9 @@ async fn answer(admin: Admin, mut questions: mpsc::Receiver<Ask>) {
                 let registration = admin.registration.clone();
                 tokio::task::spawn_local(async move { answer.send(registration.add_disk(disk).await) });
             }
+            Ask::Disk { disk, answer } => {
+                let _ = answer.send(admin.disk(disk).await);
+            }
             Ask::RemoveDisk { disk, answer } => {
                 let registration = admin.registration.clone();
                 tokio::task::spawn_local(async move { answer.send(registration.remove_disk(disk).await) });
@@ -125,6 +131,13 @@ impl Admin {
             *io.projects.entry(project).or_default() += totals;
         }
         io
+    }
+
+    async fn disk(&self, id: DiskId) -> Option<(PathBuf, u64)> {
+        let position = *self.node.joined()?.disks.iter().find(|(_, disk)| disk.id == id)?.0;
+        let cores = self.node.cores.report().await;
+        let shards = cores.iter().filter_map(|core| core.disks.get(&position)).flat_map(|share| &share.shards);
+        Some((self.registration.paths().remove(&position)?, shards.map(|shard| u64::from(shard.read_errors)).sum()))
     }
 
     async fn metrics(&self) -> String {

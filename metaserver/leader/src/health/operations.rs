@@ -24,6 +24,9 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
         let name = &scheduled.schedule.name;
         let (problem, todo) = match (scheduled.backup_problem(view.now_ms), scheduled.problem.clone()) {
             (Some(problem), _) => (problem, "check `systemctl status levee-backup.timer` on the backup host".into()),
+            (None, Some(problem)) if problem.starts_with(super::schedules::UNFROZEN) => {
+                (problem, "on their hosts, enable levee-freeze.timer, and check `journalctl -u levee-freeze`".into())
+            }
             (None, Some(problem)) => (problem, format!("`levee schedule run {name}` tries again")),
             (None, None) => continue,
         };

@@ -10,6 +10,8 @@ use levee_proto::units::show_time;
 
 /// Volumes that a condition names.
 const MAX_NAMED: usize = 5;
+/// How the problem of a run begins whose guests were not all frozen.
+pub const UNFROZEN: &str = "snapshots were taken without freezing";
 
 pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
     for scheduled in view.state.schedules() {

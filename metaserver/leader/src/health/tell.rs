@@ -13,7 +13,7 @@ use levee_meta_state::limits::{MAX_NOTES, MAX_TOLD};
 use levee_meta_state::{CONDITIONS, Command, ConditionChange, Note};
 use levee_proto::DiskId;
 use levee_proto::api::{
-    Condition, ConditionKey, ConditionWord, EventKind, Members, REPLICATION_SUBJECT, Severity, VERSIONS,
+    Condition, ConditionKey, ConditionWord, DiskState, EventKind, Members, REPLICATION_SUBJECT, Severity, VERSIONS,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -56,7 +56,7 @@ impl Teller {
                     change.began.push(key);
                 }
                 None if ripe && (knows_all || is_surely_over(view, &key)) => {
-                    change.notes.extend(ended(view, &key));
+                    change.notes.extend(ended(view, &key, members));
                     change.ended.push(key);
                 }
                 _ => {}
@@ -127,7 +127,7 @@ fn began(condition: &Condition) -> Option<Note> {
 }
 
 /// What is said when it is over; nothing of what is not there any more.
-fn ended(view: &View<'_>, key: &ConditionKey) -> Option<Note> {
+fn ended(view: &View<'_>, key: &ConditionKey, members: &Members) -> Option<Note> {
     let ConditionKey { kind, subject, word } = key;
     let is_there = match kind {
         // A node that has gone down is not stable, fast or reachable again.
@@ -144,7 +144,7 @@ fn ended(view: &View<'_>, key: &ConditionKey) -> Option<Note> {
         }
         None if credentials::is_subject(subject) => None,
         None if is_of_packs => over_for_packs(*word),
-        None => is_there.then(|| over(*kind, *word)).flatten(),
+        None => is_there.then(|| outcome(view, key, members).or_else(|| over(*kind, *word))).flatten(),
     }?;
     is_told(*kind, *word).then(|| Note {
         kind: *kind,
@@ -152,6 +152,24 @@ fn ended(view: &View<'_>, key: &ConditionKey) -> Option<Note> {
         subject: subject.clone(),
         text: text.into(),
     })
+}
+
+/// What has become of the subject, if its condition has ended without a recovery.
+fn outcome(view: &View<'_>, key: &ConditionKey, members: &Members) -> Option<&'static str> {
+    use ConditionWord::*;
+    let (state, subject) = (view.state, &key.subject);
+    match (key.kind, key.word) {
+        (EventKind::Disk, Failed | Down) => {
+            (state.disk(DiskId(subject.parse().ok()?))?.state() == DiskState::Dead).then_some("was declared dead")
+        }
+        (EventKind::Volume, Down | Unserved) => {
+            state.volume(state.volume_id(subject).ok()?)?.user().is_none().then_some("is detached")
+        }
+        (EventKind::Member, Failed | Unfit) => {
+            members.members.iter().all(|member| member.id.to_string() != *subject).then_some("was removed")
+        }
+        _ => None,
+    }
 }
 
 fn over_for_packs(word: ConditionWord) -> Option<&'static str> {
@@ -170,13 +188,13 @@ fn over(kind: EventKind, word: ConditionWord) -> Option<&'static str> {
         (EventKind::Node, Slow) => "answers in time again",
         (EventKind::Node, Flapping) => "is stable again",
         (EventKind::Link, Cut) => "the two reach each other again",
-        (EventKind::Disk, Failed | Down) => "works again, or was declared dead",
+        (EventKind::Disk, Failed | Down) => "works again",
         (EventKind::Cluster, Running) => "are equal again",
         (EventKind::Cluster, Unfit) => "are compatible again",
         (EventKind::Cluster, Failed) => "can be unwrapped again",
         (_, Full) => "has room again",
         (EventKind::Capacity, Filling) => "is below the warning level again",
-        (EventKind::Volume, Down | Unserved) => "is served, or detached",
+        (EventKind::Volume, Down | Unserved) => "is served again",
         (EventKind::Volume, Stalled) => "its guest's requests are answered again",
         (EventKind::Volume, Waiting) => "has enough copies to be read and written again",
         (EventKind::Volume, Lost) => "no longer reports unreadable data",
@@ -186,10 +204,10 @@ fn over(kind: EventKind, word: ConditionWord) -> Option<&'static str> {
         (EventKind::Repair, Degraded) => "all chunks have all their copies",
         (EventKind::Repair, Unfit) => "copies and fragments are spread again",
         (EventKind::Repair, NoPlace) => "copies can be re-replicated again",
-        (EventKind::Member, Failed) => "can unwrap the keys again, or was removed",
+        (EventKind::Member, Failed) => "can unwrap the keys again",
         (EventKind::Member, Silent) => "answers again",
         (EventKind::Member, Behind) => "has caught up with the log",
-        (EventKind::Member, Unfit) => "is a voter again, or was removed",
+        (EventKind::Member, Unfit) => "is a voter again",
         _ => return None,
     })
 }

@@ -78,7 +78,12 @@ fn background_work(view: &View<'_>, id: VolumeId, node: NodeId) -> Option<Condit
         () if view.redundancy(id).is_complete() && !view.observed.census.of(id).needs_gateway => "checked or tidied",
         () => "repaired",
     };
-    let what = format!("detached volume {} is being {work} on {}", volume.name, view.name(node));
+    let which = match &volume.trashed {
+        Some(trashed) => format!("volume {} in the trash", trashed.name),
+        None if volume.name.starts_with('.') => "data that clones share".into(),
+        None => format!("detached volume {}", volume.name),
+    };
+    let what = format!("{which} is being {work} on {}", view.name(node));
     Some(of(&volume.name, ConditionWord::Repairing, Severity::Info, what))
 }
 
@@ -244,7 +249,7 @@ fn abandoned(view: &View<'_>, node: NodeId, id: VolumeId) -> Option<Condition> {
     let what = format!("volume {name} is offline: node {gateway}, which serves it, is unreachable");
     let todo = match volume.has_initiators() {
         true => format!("start {gateway}, or {LOG_IN_ELSEWHERE}"),
-        false => format!("start {gateway}, or detach the volume and attach it to another node"),
+        false => format!("start {gateway}, or attach the volume to another node, which takes it from its guest"),
     };
     let offline = of(name, ConditionWord::Down, severity, what).doing(todo);
     Some(if view.observed.census.of(id).is_held_up {
@@ -312,7 +317,7 @@ fn unfinished(view: &View<'_>, id: VolumeId, job: &VolumeJob) -> Option<Conditio
         return Some(of(name, ConditionWord::Unfinished, Severity::Error, what).doing(way_out));
     }
     let by = &job.by;
-    let deletion = view.state.volume(id)?.how_to_delete();
+    let remedy = view.state.volume(id)?.remedy_for_import();
     (job.kind == JobKind::Import).then(|| match is_used {
         true => {
             let what = format!("volume {name} is being filled by an import ({by})");
@@ -320,7 +325,7 @@ fn unfinished(view: &View<'_>, id: VolumeId, job: &VolumeJob) -> Option<Conditio
         }
         false => {
             let what = format!("volume {name} is incomplete: an import by {by} has not finished");
-            let todo = format!("if that command is gone, import again, or {deletion}");
+            let todo = format!("if that command is gone, {remedy}");
             of(name, ConditionWord::Unfinished, Severity::Warning, what).doing(todo)
         }
     })

@@ -4,6 +4,8 @@
 //! is proposed. Deleting, discarding, repairing and writing to what exists go on until disks are really full.
 
 use super::reports::Observed;
+use super::room::room;
+use crate::Moment;
 use levee_meta_state::{State, Volume};
 use levee_proto::DiskId;
 use levee_proto::api::*;
@@ -27,7 +29,15 @@ pub fn info(state: &State, observed: &Observed) -> CapacityInfo {
         level,
         detail: detail(level, &limits, used, reported),
         classes,
+        room: None,
     }
+}
+
+/// The same with the room that is left, which admission does not need.
+pub fn info_with_room(state: &State, observed: &Observed, now: Moment) -> CapacityInfo {
+    let mut info = CapacityInfo { room: room(state, observed, None, now), ..info(state, observed) };
+    info.classes.iter_mut().for_each(|one| one.room = room(state, observed, Some(one.class), now));
+    info
 }
 
 /// `None` if the class has no disk in service.
@@ -42,7 +52,7 @@ fn of_class(state: &State, observed: &Observed, class: DiskClass) -> Option<Clas
     }
     let level = level(&state.limits(), used, reported);
     let detail = class_detail(class, level, used, reported);
-    (capacity > 0).then_some(ClassCapacity { class, capacity, used, reported, level, detail })
+    (capacity > 0).then_some(ClassCapacity { class, capacity, used, reported, level, detail, room: None })
 }
 
 fn class_detail(class: DiskClass, level: CapacityLevel, used: u64, reported: u64) -> Option<String> {

@@ -10,5 +10,6 @@ pub mod node_condition;
 pub mod packs;
 mod reachability;
 pub mod reports;
+mod room;
 pub mod successor;
 pub mod target_choices;

@@ -17,7 +17,7 @@ pub(crate) mod replicators;
 mod respread;
 pub(crate) mod salvages;
 pub(crate) mod scheduler;
-mod schedules;
+pub mod schedules;
 mod stalled_moves;
 pub(crate) mod storage_changes;
 mod trash;

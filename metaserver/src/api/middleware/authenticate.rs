@@ -108,7 +108,8 @@ impl Guard {
         }
         if !connection.is_tls() {
             return Err(refusal(
-                "the cluster is secured: operators need https and `levee login`, daemons need --credentials",
+                "the cluster is secured: operators need https and `levee login`, or the --dir of `levee up`; daemons \
+                 need --credentials",
             ));
         }
         if port == Port::Internal {

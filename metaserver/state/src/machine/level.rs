@@ -155,6 +155,12 @@ pub const SEVERAL_PORTALS: u32 = 14;
 /// From this one on an operator's pass frees all dead data, and packed volumes have no mirrors.
 pub const AGED_PACKS: u32 = 14;
 
+/// From this one on hosts take the snapshots of a schedule that freezes guests.
+pub const FROZEN_SCHEDULES: u32 = 14;
+
+/// From this one on events name the new I/O limits, and count clones correctly.
+pub const EXACT_EVENTS: u32 = 14;
+
 /// That of logs and snapshots which name none.
 pub const FIRST_LEVEL: u32 = 1;
 

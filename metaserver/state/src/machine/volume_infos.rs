@@ -102,6 +102,7 @@ impl State {
             status: String::new(),
             qos: self.volume_qos(id),
             redundancy: None,
+            space: None,
         })
     }
 
@@ -161,6 +162,7 @@ impl State {
             status: String::new(),
             qos: self.volume_qos(id),
             redundancy: None,
+            space: None,
         })
     }
 

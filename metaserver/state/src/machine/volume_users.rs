@@ -223,4 +223,13 @@ impl Volume {
             None => format!("`levee volume delete {name}`"),
         }
     }
+
+    /// What an operator can do about an unfinished import. A snapshot may hold the only copy of the former data.
+    pub fn remedy_for_import(&self) -> String {
+        match (self.history().snapshots.is_empty(), self.user()) {
+            (true, _) => format!("repeat it, or run {}", self.how_to_delete()),
+            (false, Some(_)) => "repeat it, or detach the volume, and make a rollback to one of its snapshots".into(),
+            (false, None) => "repeat it, or make a rollback to one of the volume's snapshots".into(),
+        }
+    }
 }

@@ -4,11 +4,10 @@
 //! are measured by the leader. Its readings are absolute, so one that is repeated or lost with a leader does no harm.
 
 use crate::limits::MAX_READINGS;
-use crate::machine::{Change, Frozen, Project, State, TENANTS, invalid};
+use crate::machine::{Change, Project, State, TENANTS, invalid};
+use levee_proto::NodeId;
 use levee_proto::api::*;
-use levee_proto::{NodeId, ReplicaId};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use uuid::Uuid;
 
@@ -118,36 +117,5 @@ impl State {
                 io: project.io,
             },
         }
-    }
-}
-
-impl Frozen {
-    /// What each project stores, given the sizes of copies on the nodes that `answered`. It looks at every chunk.
-    ///
-    /// A chunk counts as its largest copy times the volume's copies, so that repairs and moves do not show on a bill.
-    /// A pack counts with all its fragments.
-    /// Mirrors are the cluster's own choice, and are free. A figure does not fall while a chunk cannot be measured.
-    pub fn stored(self, sizes: &BTreeMap<ReplicaId, u64>, answered: &BTreeSet<NodeId>) -> Vec<(String, Reading)> {
-        let tables = self.into_tables();
-        let mut sums: BTreeMap<&str, (u64, bool)> = BTreeMap::new();
-        for volume in tables.volumes.values().filter(|volume| volume.history().mirror.is_none()) {
-            let (sum, has_gaps) = sums.entry(volume.owner()).or_default();
-            for copies in volume.chunks.values().map(|chunk| &chunk.replicas) {
-                let largest = copies.iter().filter_map(|copy| sizes.get(&copy.replica)).max();
-                *sum = sum.saturating_add(largest.map_or(0, |bytes| bytes.saturating_mul(volume.copies.into())));
-                *has_gaps |= largest.is_none() && copies.iter().any(|copy| !answered.contains(&copy.node));
-            }
-            for pack in volume.chunks.values().filter_map(|chunk| chunk.pack.as_deref()) {
-                let largest = pack.fragments.iter().filter_map(|fragment| sizes.get(&fragment.replica)).max();
-                let bytes =
-                    largest.copied().unwrap_or(u64::from(pack.fragment_blocks) * levee_proto::BLOCK_SIZE as u64);
-                *sum = sum.saturating_add(bytes.saturating_mul(pack.code.width().into()));
-            }
-        }
-        let reading = |(name, project): (&String, &Project)| {
-            let (sum, has_gaps) = sums.get(name.as_str()).copied().unwrap_or_default();
-            (name.clone(), Reading::Stored(if has_gaps { sum.max(project.stored) } else { sum }))
-        };
-        tables.projects.iter().map(reading).collect()
     }
 }

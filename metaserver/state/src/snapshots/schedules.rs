@@ -24,6 +24,9 @@ impl Change for Schedule {
     const OF_CLUSTER: bool = true;
 
     fn level(&self) -> u32 {
+        if self.freeze {
+            return crate::machine::FROZEN_SCHEDULES;
+        }
         if self.volumes.len() > MAX_SHORT_SCHEDULE {
             return crate::machine::LONG_SCHEDULES;
         }
@@ -155,7 +158,12 @@ impl Change for RunSchedule {
         let created_ms = state.clock_ms();
         let has_status = state.level() >= BACKUP_STATUS;
         let (mut taken, mut problems) = (BTreeSet::new(), Vec::new());
+        let is_taken_by_hosts = state.scheduled(&self.name)?.schedule.freeze;
         for name in &self.take {
+            if is_taken_by_hosts && state.snapshot_named(name).is_ok_and(|it| it.state != SnapshotState::Deleting) {
+                taken.insert(&name.volume);
+                continue;
+            }
             let request = CreateSnapshots { snapshots: vec![name.clone()], ..Default::default() };
             match state.apply(&BeginSnapshots { request, created_ms }) {
                 Ok(_) => _ = taken.insert(&name.volume),
@@ -308,8 +316,13 @@ impl State {
         let Ok(id) = self.user_volume_id(volume) else { return vec![] };
         let history = self.tables.volumes[&id].history();
         let own = history.snapshots.values().rev().filter(|s| is_stamped(&s.name, &schedule.name));
-        let own: Vec<_> = own.filter(|s| s.state != SnapshotState::Deleting).collect();
-        let times: Vec<u64> = [due_ms].into_iter().chain(own.iter().map(|s| s.created_ms)).collect();
+        // Hosts may have taken the snapshots of this run and of the next ones already.
+        let newest = stamped(&schedule.name, due_ms);
+        let is_earlier = |name: &String| !schedule.freeze || *name < newest;
+        let own: Vec<_> = own.filter(|s| s.state != SnapshotState::Deleting && is_earlier(&s.name)).collect();
+        // A run that is late still belongs to the hour and the day for which it was due.
+        let earlier = own.iter().map(|s| stamp_ms(&s.name).map_or(s.created_ms, |due| due.min(s.created_ms)));
+        let times: Vec<u64> = [due_ms].into_iter().chain(earlier).collect();
         let kept = schedule.keep.choose(&times);
         // The next backup reads the changes since the last one, which may still be under way.
         let scheduled = self.tables.schedules.get(&schedule.name).filter(|_| schedule.backup);

@@ -6,8 +6,9 @@
 
 use crate::limits::{MAX_COPIES, MAX_FAMILY_PER_COMMAND, VOLUME_WEIGHT};
 use crate::machine::{
-    Answer, Change, LABEL_WEIGHT, MOBILITY, Operation, Parent, RESTORE_SOURCES, RESTORES, State, TENANTS, Thing,
-    Volume, invalid, snapshot_thing, validate_failover, validate_full_name, validate_labels, validate_same_project,
+    Answer, Change, EXACT_EVENTS, LABEL_WEIGHT, MOBILITY, Operation, Parent, RESTORE_SOURCES, RESTORES, State, TENANTS,
+    Thing, Volume, invalid, snapshot_thing, validate_failover, validate_full_name, validate_labels,
+    validate_same_project,
 };
 use crate::volumes::create::{validate_copies, validate_size};
 use crate::volumes::restore::{RestoreReports, validate_source};
@@ -116,6 +117,11 @@ fn create(request: &CreateClones, reports: &RestoreReports, state: &mut State) -
     state.update_snapshot(parent, |snapshot| snapshot.children += u64::from(family.len()));
     state.adjust_mirrors(parent);
     let text = match family.count {
+        Some(count) if state.level() >= EXACT_EVENTS => {
+            let last = family.name_at(count - 1);
+            format!("was created as a clone of {}, the first of {count} up to '{last}'", request.from)
+        }
+        // Replaying an older log must give the same events.
         Some(count) => {
             format!(
                 "was created as a clone of {}, with {count} others up to '{}'",

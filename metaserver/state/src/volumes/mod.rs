@@ -25,6 +25,7 @@ pub mod reassign;
 pub mod rename;
 pub mod resize;
 pub mod restore;
+mod space;
 pub mod storage;
 mod targets;
 pub mod temporary;

@@ -4,8 +4,8 @@ use crate::limits::{
     BANDWIDTH_RANGE, IOPS_RANGE, MAX_BURST_PERCENT, MAX_BURST_SECONDS, MAX_IO_WEIGHT, MAX_VOLUME_TYPES,
 };
 use crate::machine::{
-    Change, OnVolume, PACKS, QosChoice, STORAGE_CHANGES, State, TENANTS, Volume, conflict, exists, invalid, no_space,
-    validate_name,
+    Change, EXACT_EVENTS, OnVolume, PACKS, QosChoice, STORAGE_CHANGES, State, TENANTS, Volume, conflict, exists,
+    invalid, no_space, validate_name,
 };
 use crate::volumes::cold::{check_cold_against_type, validate_cold};
 use crate::volumes::storage::validate_storage;
@@ -164,7 +164,11 @@ impl Change for OnVolume<IoPolicy> {
     }
 
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
-        state.choose_qos(&self.name, "has other I/O limits now", |choice| choice.own = self.request)
+        let event = match state.level() >= EXACT_EVENTS {
+            true => format!("has new I/O limits of its own: {}", self.request.describe()),
+            false => "has other I/O limits now".into(),
+        };
+        state.choose_qos(&self.name, &event, |choice| choice.own = self.request)
     }
 }
 

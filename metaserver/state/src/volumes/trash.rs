@@ -202,6 +202,7 @@ impl State {
         self.index.trash.range((Bound::Excluded(after), Bound::Unbounded)).filter_map(move |&(deleted_ms, id)| {
             let (volume, trashed) = self.trashed(id, project).ok()?;
             Some(TrashedVolume {
+                space: None,
                 id,
                 name: trashed.name.clone(),
                 size: volume.size,

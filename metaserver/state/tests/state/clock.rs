@@ -45,7 +45,14 @@ fn times_from_the_future_are_set_back() {
     let mut state = scene();
     state.set_clock(FUTURE);
     let keep = Keep { last: 9, ..Keep::default() };
-    let schedule = Schedule { name: "s".into(), volumes: vec!["v".into()], at: "@hourly".into(), keep, backup: true };
+    let schedule = Schedule {
+        name: "s".into(),
+        volumes: vec!["v".into()],
+        at: "@hourly".into(),
+        keep,
+        backup: true,
+        freeze: false,
+    };
     state.apply(&schedule).unwrap();
     state.apply(&state.due(&schedule, FUTURE + 1)).unwrap();
     state.apply(&TrashVolume { name: "old".into() }).unwrap();
@@ -110,7 +117,7 @@ fn schedules_keep_earlier_snapshots_while_the_clock_is_unconfirmed() {
     for wrong_ms in [FUTURE, PAST] {
         let mut state = scene();
         let (volumes, keep) = (vec!["v".into()], Keep { last: 1, ..Keep::default() });
-        let schedule = Schedule { name: "s".into(), volumes, at: "@hourly".into(), keep, backup: false };
+        let schedule = Schedule { name: "s".into(), volumes, at: "@hourly".into(), keep, backup: false, freeze: false };
         state.apply(&schedule).unwrap();
         // Returns the snapshots that were there before the run.
         let run = |state: &mut State, ms: u64| {
@@ -135,7 +142,7 @@ fn schedules_keep_earlier_snapshots_while_the_clock_is_unconfirmed() {
 fn a_snapshot_from_the_future_does_not_take_the_name_of_a_real_run() {
     let mut state = scene();
     let (volumes, keep) = (vec!["v".into()], Keep { last: 9, ..Keep::default() });
-    let schedule = Schedule { name: "s".into(), volumes, at: "@daily".into(), keep, backup: false };
+    let schedule = Schedule { name: "s".into(), volumes, at: "@daily".into(), keep, backup: false, freeze: false };
     state.apply(&schedule).unwrap();
     for _ in 0..2 {
         state.set_clock(NOW + 3 * DAY);

@@ -244,7 +244,7 @@ fn a_project_is_charged_for_all_fragments_and_not_for_reservations() {
     state.apply(&CreateProject { name: "p".into(), quotas: Default::default() }).unwrap();
     add_cold_volume(&mut state, "p:v");
     let (packed, reserved) = (pack(&mut state, "p:v", 0), begin(&mut state, "p:v", 1));
-    let stored = |sizes| state.freeze().stored(&sizes, &everyone(&state)).pop().unwrap().1;
+    let stored = |sizes| state.freeze().stored(&sizes, &everyone(&state), 0).projects.pop().unwrap().1;
     let member = chunk(&state, "p:v", 0).replicas[0].replica;
     let sizes = [(member, 10), (packed.fragments[1].replica, 1000), (reserved.fragments[0].replica, 7777)];
     assert_eq!(stored(sizes.into()), Reading::Stored(3 * 10 + 6 * 1000));

@@ -85,7 +85,7 @@ fn a_project_above_its_quotas_writes_and_shrinks() {
     resize(&mut state, "p:v", GIB / 2, true).unwrap();
     let epoch = open_on(&mut state, "p:v", 1).epoch;
     let copy = allocate(&mut state, "p:v", epoch, &[0]).unwrap()[0].replicas[0];
-    let stored = |sizes, answered| state.freeze().stored(&sizes, &answered).pop().unwrap().1;
+    let stored = |sizes, answered| state.freeze().stored(&sizes, &answered, 0).projects.pop().unwrap().1;
     assert_eq!(stored([(copy.replica, 100)].into(), [copy.node].into()), Reading::Stored(200));
     assert_eq!(stored([].into(), [].into()), Reading::Stored(4096), "no copy can be measured");
 }
@@ -108,6 +108,7 @@ fn nothing_crosses_into_another_project() {
         at: "@daily".into(),
         keep,
         backup: false,
+        freeze: false,
     };
     assert_eq!(state.due(&of("all", "*"), 0).take, [at("r@all-1970-01-01-0000")]);
     assert_eq!(state.due(&of("p:all", "p:r*"), 0).take, [at("p:r@all-1970-01-01-0000")]);

@@ -261,7 +261,7 @@ pub fn command() -> impl Strategy<Value = Command> {
         1 => (0..4u32).prop_map(|last| {
             let (name, volumes, at) = ("often".into(), vec!["v*".into()], "@daily".into());
             let keep = Keep { last, ..Keep::default() };
-            Command::CreateSchedule(Schedule { name, volumes, at, keep, backup: last == 2 })
+            Command::CreateSchedule(Schedule { name, volumes, at, keep, backup: last == 2, freeze: last == 1 })
         }),
         1 => Just(Command::DeleteSchedule(DeleteSchedule { name: "often".into() })),
         12 => operator_command(),

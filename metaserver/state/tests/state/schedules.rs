@@ -10,7 +10,7 @@ const HOUR: u64 = 3_600_000;
 
 fn schedule(volumes: &[&str], keep: Keep) -> Schedule {
     let volumes = volumes.iter().map(ToString::to_string).collect();
-    Schedule { name: "often".into(), volumes, at: "@hourly".into(), keep, backup: false }
+    Schedule { name: "often".into(), volumes, at: "@hourly".into(), keep, backup: false, freeze: false }
 }
 
 /// What is due at an hour is done then.

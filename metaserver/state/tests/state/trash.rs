@@ -41,7 +41,14 @@ fn job(name: &str, kind: JobKind) -> OnVolume<BeginJob> {
 
 fn schedule(name: &str, volumes: &str) -> Schedule {
     let keep = Keep { last: 1, ..Keep::default() };
-    Schedule { name: name.into(), volumes: vec![volumes.into()], at: "@daily".into(), keep, backup: false }
+    Schedule {
+        name: name.into(),
+        volumes: vec![volumes.into()],
+        at: "@daily".into(),
+        keep,
+        backup: false,
+        freeze: false,
+    }
 }
 
 #[test]

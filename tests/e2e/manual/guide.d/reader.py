@@ -9,11 +9,13 @@ import pages
 from framework.wait import Failed, Pending, wait_until
 
 OPERATIONS = ("install", "expand", "security", "encryption", "projects", "replace-a-disk", "lose-a-node", "upgrade")
-PAGES = ("start/quick-start", *(f"operations/{name}" for name in OPERATIONS))
+# The story follows only some sections of these.
+IN_PART = ("guests",)
+PAGES = ("start/quick-start", *(f"operations/{name}" for name in (*OPERATIONS, *IN_PART)))
 # The configuration file that each kind of host has.
 DAEMONS = {"node": "levee-stored.toml", "meta server": "levee-metad.toml"}
-# A check is repeated for this long.
-CHECK_S = 60
+# A check is repeated for this long. One waits for an emulated guest to boot.
+CHECK_S = 180
 
 
 class Reader:
@@ -21,20 +23,16 @@ class Reader:
         self.pages = {name.rsplit("/", 1)[-1]: pages.read(folder / f"{name}.md", f"docs/{name}.md") for name in PAGES}
         self.machines, self.verbose, self.count = None, verbose, 0
 
-    def follow(self, page, section, at="host-1", places=None, by_hand=None, **values):
-        """Runs a section on the host `at`, unless the page names others. `places` resolves names such as "the new host", `values`
-        replaces placeholders such as ID, and `by_hand` is called before the first check."""
+    def follow(self, page, section, at="host-1", places=None, **values):
+        """Runs a section on the host `at`, unless the page names others. `places` resolves names such as "the new host", and
+        `values` replaces placeholders such as ID."""
         steps = [step for step in self.pages[page] if step.section == section]
         if not steps:
             raise Failed(f"{page} has no steps in a section '{section}'")
         begun = time.monotonic()
         for place, group in itertools.groupby(steps, lambda step: step.place):
             group, hosts = list(group), self.hosts(place, at, places or {})
-            if by_hand and group[-1].is_check:
-                self.take([step for step in group if not step.is_check], hosts[0], values)
-                by_hand()
-                self.take([step for step in group if step.is_check], hosts[0], values)
-            elif place and place.startswith("every"):
+            if place and place.startswith("every"):
                 with ThreadPoolExecutor(len(hosts)) as pool:
                     list(pool.map(lambda host, group=group: self.take(group, host, values), hosts))
             else:
@@ -82,6 +80,6 @@ class Reader:
         return code == 0 and all(word in said for word in words) or Pending(f"exit status {code}\n{said}")
 
     def all_done(self):
-        left = [str(step) for steps in self.pages.values() for step in steps if not step.done]
+        left = [str(step) for page, steps in self.pages.items() if page not in IN_PART for step in steps if not step.done]
         if left:
             raise Failed("these steps were never run; add them to tests/e2e/manual/guide.d/story.py:\n" + "\n".join(left))

@@ -25,7 +25,7 @@ def sshd():
 
 
 def call(host, command, data):
-    with socket.create_connection((host.replace("host-", "10.0.0."), PORT)) as connection:
+    with socket.create_connection((host.removeprefix("root@").replace("host-", "10.0.0."), PORT)) as connection:
         connection.sendall(command.encode() + b"\n" + data)
         connection.shutdown(socket.SHUT_WR)
         with connection.makefile("rb") as answer:

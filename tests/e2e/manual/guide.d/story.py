@@ -4,22 +4,24 @@ import re
 import time
 
 from framework.commands import succeed
-from framework.wait import Failed
+from framework.wait import Failed, wait_until
 from machines import HERE, Machines
 
 # Fills a few chunks.
 DATA = "100M"
 # Time for the daemons of a removed host to be refused more than once.
 REFUSED_S = 3
+# The bootable disk of the quick start.
+BOOT_DISK = "debian-12.qcow2"
 # Sections of the quick start that follow every installation.
 FIRST_STEPS = ("Start the daemons", "Log in", "Check the cluster", "Create a volume")
 
 
 def tell(reader, memory, images, packages, last):
     """Stops after the page `last`, if it is given."""
-    story = Story(reader, Machines(4, memory, images), packages)
-    for chapter in (story.quick_start, story.expand, story.security, story.encryption, story.projects,
-                    story.replace_a_disk,
+    story = Story(reader, Machines(5, memory, images), packages, images / BOOT_DISK)
+    for chapter in (story.quick_start, story.host_work, story.expand, story.security, story.encryption, story.projects,
+                    story.replace_a_disk, story.replace_a_node,
                     story.lose_a_node, story.upgrade, story.install, story.open_cluster):
         chapter()
         if chapter.__name__.replace("_", "-") == last:
@@ -27,8 +29,8 @@ def tell(reader, memory, images, packages, last):
 
 
 class Story:
-    def __init__(self, reader, machines, packages):
-        self.reader, self.machines, self.packages = reader, machines, packages
+    def __init__(self, reader, machines, packages, boot_disk):
+        self.reader, self.machines, self.packages, self.boot_disk = reader, machines, packages, boot_disk
         self.follow = reader.follow
         reader.machines = machines
         self.sum = None
@@ -36,14 +38,28 @@ class Story:
     def quick_start(self):
         for name in ("host-1", "host-2", "host-3"):
             self.new_host(name)
-        for section in ("Install the package", "Format the disks", *FIRST_STEPS):
+        succeed("cp", str(self.boot_disk), str(self.machines["host-1"].root / "root"))
+        for section in ("Install the package", "Install the configuration", "Format the disks", *FIRST_STEPS, "Boot a guest",
+                        "Take a snapshot", "Next steps"):
             self.follow("quick-start", section)
-        self.follow("quick-start", "Use it in a guest", by_hand=lambda: self.start_guest("host-1"))
-        self.follow("quick-start", "Take a snapshot")
-        self.follow("quick-start", "Troubleshoot")
+        self.follow("guests", "Socket permissions")
         self.do("host-1", f"head -c {DATA} /dev/urandom >data; levee volume create data --size {DATA}; levee volume import data data")
         self.sum = self.do("host-1", "sha256sum <data")
         self.do("host-1", "levee volume attach data --node host-3")
+
+    def host_work(self):
+        """What needs hosts with their own addresses, users and journals."""
+        self.do("host-1", "levee volume create local --size 8M")
+        # The meta server would pick host-2, which serves no volume.
+        self.expect("host-1", "levee volume attach local", "served by host-1")
+        self.expect("host-1", "levee volume attach data", "served by host-3")
+        self.do("host-1", "useradd --create-home alice; levee token create alice --role viewer >~alice/token")
+        qemu = "runuser -u alice -- env -C ~alice -u XDG_CONFIG_HOME HOME=/home/alice levee --token-file token qemu local"
+        self.expect("host-1", f"! {qemu}", "`sudo adduser alice levee`")
+        self.expect("host-1", f"adduser alice levee; {qemu}", "vhost-user-blk-pci", "emulated without KVM")
+        self.do("host-1", "levee volume detach local; levee volume delete local --purge; levee token revoke alice")
+        self.expect("host-1", "levee support-bundle b.tar.gz; tar -xzOf b.tar.gz --wildcards '*/index.txt' '*/levee-stored.*'",
+                    'name = "host-1"', " INFO ")
 
     def expand(self):
         new = {"the new host": ["host-4"]}
@@ -84,12 +100,20 @@ class Story:
         self.machines["host-2"].weak.fail()
         self.follow("replace-a-disk", "Replace a disk", places={"the host": ["host-2"]}, ID=self.disk("host-2", "/dev/sdb"))
         self.follow("replace-a-disk", "Remove a disk", ID=self.disk("host-1", "/dev/sdc"))
-        self.follow("replace-a-disk", "Check a disk after read errors")
+        self.follow("replace-a-disk", "Check a disk after read errors", ID=self.disk("host-2", "/dev/sdc"))
+
+    def replace_a_node(self):
+        self.new_host("host-5")
+        self.do("host-5", "apt install ./levee_*.deb")
+        self.follow("expand", "Replace a node")
+        self.machines["host-4"].cut_power()
 
     def lose_a_node(self):
         self.machines["host-3"].cut_power()
         self.machines["host-3"].start()
         self.follow("lose-a-node", "The node returns", at="host-3")
+        self.reinstall("host-3")
+        self.follow("lose-a-node", "The host was reinstalled")
         self.machines["host-1"].cut_power()
         self.follow("lose-a-node", "The node is gone for good", places={"another host": ["host-2"]})
         self.machines["host-1"].start()
@@ -127,8 +151,9 @@ class Story:
             for disk in disks:
                 self.machines[name].plug(disk)
             self.machines[name].start()
-        for section in ("Write the configuration", "Format the disks"):
-            self.follow("install", section)
+        self.follow("install", "Write the configuration")
+        self.follow("quick-start", "Install the configuration")
+        self.follow("install", "Format the disks")
         for section in FIRST_STEPS:
             self.follow("quick-start", section)
 
@@ -154,6 +179,12 @@ class Story:
         machine.start()
         self.give_package(name, self.packages[0])
 
+    def reinstall(self, name):
+        """Gives the host a blank disk, and deletes the files of its storage daemon. Its meta server stays."""
+        self.do(name, "systemctl disable --now levee-stored; rm -r /etc/levee/levee-stored.* /var/lib/levee/stored")
+        self.machines[name].plug("sdb")
+        wait_until(f"{name} is down", lambda: '"state": "down"' in self.do("host-1", f"levee node show {name} --json"), interval_s=0.5)
+
     def give_package(self, name, package):
         """Replaces the package in the current directory."""
         home = self.machines[name].root / "root"
@@ -168,9 +199,15 @@ class Story:
             raise Failed(f"on {host}, this failed with exit status {code}:\n{script}\n--- it said:\n{said}")
         return said
 
+    def expect(self, host, script, *words):
+        said = self.do(host, script)
+        if not all(word in said for word in words):
+            raise Failed(f"on {host}, this did not print {words}:\n{script}\n--- it said:\n{said}")
+
     def start_guest(self, host):
         """Starts QEMU as libvirt's user. The firmware reads the disk, which is enough to see the guest as running."""
         self.do(host, 'runuser -u libvirt-qemu -- bash -c "$(levee qemu vm1) -display none -daemonize"')
+        wait_until("the guest runs", lambda: "running" in self.do(host, "levee volume list"), interval_s=0.5)
 
     def disk(self, node, path):
         """The number of a disk, from `levee disk list`."""

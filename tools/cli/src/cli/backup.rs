@@ -1,7 +1,7 @@
 //! The grammar of `levee backup`.
 
 use super::node::Class;
-use super::{Kept, Listing, Marks, Place};
+use super::{Kept, Listing, Marks, Place, TargetFile};
 use crate::values;
 use clap::{Args, Subcommand};
 use levee_proto::api::SnapshotName;
@@ -120,7 +120,7 @@ Example:
         #[command(flatten)]
         how: Listing,
     },
-    /// Restore a backup to a new volume, in this cluster or another
+    /// Restore a backup to a new or existing volume, in this cluster or another
     #[command(after_help = "\
 The volume can be used when the command is done. This runs on a machine with a storage daemon.
 
@@ -131,15 +131,37 @@ daemons then read the repository: it must be an object store for which they have
 The volume gets the type and encryption of the original; --same-settings adds the rest. --all rebuilds a site: it \
 creates missing projects and types too, and skips volumes that exist.
 
+With --overwrite, the volume exists and is detached. It keeps its identity and settings, grows if the backup is \
+larger, and its former content stays in a snapshot before-restore-TIME. After an interruption it cannot be attached \
+until you repeat the command or roll back to that snapshot.
+
 Exit status: 1 if anything is not restored, also with --partial.
 
 Examples:
   levee backup restore vm1@monday vm2 --repository /srv/backups
+  levee backup restore vm1@monday vm1 --overwrite
   levee backup restore vm1@monday vm2 --lazy --repository s3://backups/levee
   levee backup restore vm1@monday test-{} --lazy --count 100
   levee backup restore vm1@monday test --copies 1
   levee backup restore --all --lazy")]
     Restore(Box<Restore>),
+    /// Write a backup to a raw or qcow2 file, a device or a pipe; this needs no cluster
+    #[command(after_help = "\
+All data is verified. If any is damaged, no file is created; a device or a pipe has received a part.
+
+Examples:
+  levee backup export vm1@monday vm1.qcow2 --repository /srv/backups
+  levee backup export vm1@monday - --repository /srv/backups | zstd >vm1.raw.zst
+  levee backup export vm1@monday vm1.raw --repository s3://backups/levee --key-file backup.key")]
+    Export {
+        /// Volume and name of the snapshot that was backed up
+        #[arg(value_name = "VOLUME@NAME", value_parser = values::snapshot)]
+        name: SnapshotName,
+        #[command(flatten)]
+        target: TargetFile,
+        #[command(flatten)]
+        repository: Repository,
+    },
     /// Restore a backup to an image in advance
     #[command(after_help = "\
 The image can be cloned at once; with --wait, the command ends when all of its data is in the cluster. To copy an \
@@ -169,7 +191,7 @@ Examples:
     },
     /// Delete backups; data that others share is kept
     #[command(after_help = "\
-`levee backup clean` frees their space.
+`levee backup clean` frees their space. If S3 Object Lock still protects one of them, none is deleted.
 
 Example:
   levee backup delete vm1@monday vm1@tuesday --repository /srv/backups")]
@@ -229,9 +251,15 @@ pub struct Restore {
     /// Volume and name of the snapshot that was backed up
     #[arg(value_name = "VOLUME@NAME", value_parser = values::snapshot, required_unless_present = "all")]
     pub name: Option<SnapshotName>,
-    /// Name of the new volume
+    /// Name of the volume
     #[arg(value_parser = values::family_name, required_unless_present = "all")]
     pub volume: Option<String>,
+    /// Replace the content of an existing volume, after taking a snapshot of it
+    #[arg(long, conflicts_with_all = [
+        "all", "same_settings", "size", "copies", "min_copies", "lazy", "count", "class", "encrypt", "volume_type",
+        "failover", "Marks",
+    ])]
+    pub overwrite: bool,
     /// Restore the newest backup of every volume and image, under its name and with its settings
     #[arg(long, conflicts_with_all = ["name", "volume", "count", "size"])]
     pub all: bool,

@@ -15,7 +15,8 @@ pub enum Image {
     Mount(ImageMount),
     /// Export an image to a disk image file
     #[command(after_help = "\
-Run this on a machine with a storage daemon: a clone of the image is attached there during the export.
+Run this on a machine with a storage daemon: a clone of the image is attached there during the export. FILE can also \
+be a block device, a pipe, or - for standard output; these get the raw disk.
 
 Examples:
   levee image export debian-12 debian-12.qcow2
@@ -48,18 +49,16 @@ Examples:
 #[derive(Args)]
 #[command(after_help = "\
 An image is a read-only template from which volumes are cloned without copying data. Run this on a \
-machine with a storage daemon. A file is treated as qcow2 if it has a qcow2 header.
+machine with a storage daemon. It takes the same sources as `levee volume import`.
 
 Examples:
   levee image import debian-12.qcow2 debian-12
+  levee image import https://example.org/debian-12.qcow2 debian-12
   levee image import disk.raw golden --size 20G --copies 2
   levee volume create vm1 --from debian-12")]
 pub struct ImageImport {
     #[command(flatten)]
     pub source: SourceFile,
-    /// Size of the image [default: the virtual size of the file]
-    #[arg(long, value_name = "SIZE", value_parser = values::volume_size)]
-    pub size: Option<u64>,
     #[command(flatten)]
     pub new: NewImage,
 }

@@ -12,14 +12,18 @@ Needs root, and a storage daemon on this host. Only a volume without any data is
 Examples:
   levee mount data /srv/data
   levee mount logs /srv/logs --fs xfs --options noatime,discard
-  levee mount data@monday /mnt             a snapshot, which can only be read
-  levee mount data /srv/data --grow        after `levee volume resize`")]
+  levee mount data@monday /mnt                a snapshot, which can only be read
+  levee mount vm1@monday /mnt --partition 2   of a guest's disk; without the option, partitions are listed
+  levee mount data /srv/data --grow           after `levee volume resize`")]
 pub struct Mount {
     /// Volume to mount, or VOLUME@NAME of a snapshot
     #[arg(value_parser = values::attachable)]
     pub volume: String,
     /// Where to mount it; created if it is missing
     pub directory: PathBuf,
+    /// Mount this partition of a GPT or MBR, by default with nosuid and nodev
+    #[arg(long, value_name = "NUMBER", conflicts_with = "grow", value_parser = clap::value_parser!(u32).range(1..))]
+    pub partition: Option<u32>,
     /// File system: ext4 or xfs [default: that of the volume, or ext4 if it is blank]
     #[arg(long)]
     pub fs: Option<FileSystem>,

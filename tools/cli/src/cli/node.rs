@@ -1,6 +1,7 @@
 //! The grammar of `levee node` and `levee disk`.
 
 use super::Listing;
+use super::join::{AddNode, ReplaceNode};
 use crate::values::{self, DiskName};
 use clap::{Args, Subcommand, ValueEnum};
 use levee_proto::api::{DiskClass, MAX_WEIGHT};
@@ -22,6 +23,10 @@ pub enum Node {
         #[arg(value_parser = values::name)]
         name: String,
     },
+    /// Add a host: write its files, say what to run there, and wait until it has joined
+    Add(AddNode),
+    /// Replace a node by a new host, or take its host back after a reinstallation
+    Replace(ReplaceNode),
     /// Measure latency and bandwidth from one node to another, over TCP and RDMA
     #[command(after_help = "\
 Each pair of IP addresses takes a few seconds, and briefly saturates a core of both nodes. The exit status is 1 if a \
@@ -39,8 +44,10 @@ Example:
     },
     /// Print a token with which a node can join once
     #[command(after_help = "\
-Example, on the new node:
-  levee node token host-4 | install -m 0600 -o levee /dev/stdin /etc/levee/levee-stored.credentials")]
+It is for a node whose certificate is lost, expired or revoked; `levee node add` makes the token of a new node.
+
+Example, on a host where you are logged in:
+  levee node token host-4 | ssh host-4 install -m 0600 -o levee /dev/stdin /etc/levee/levee-stored.credentials")]
     Token {
         /// Name of the node
         #[arg(value_parser = values::name)]
@@ -124,14 +131,26 @@ pub enum Disk {
   levee disk list")]
     #[command(visible_alias = "ls")]
     List(Listing),
+    /// Show a disk's state, model, serial number, latency and errors
+    #[command(after_help = "\
+The model, the serial number and the latency are those of the whole device, as its host's kernel reports them; for a \
+disk in a file, those of the device below its file system.
+
+Examples:
+  levee disk show 3
+  levee disk show host-3:/dev/nvme2n1")]
+    Show(WhichDisk),
     /// Add a disk to a running node
     #[command(after_help = "\
 The node's daemon opens the disk now and at every later start. `levee rebalance run` moves copies to it.
 
+Format the disk on its host first, with `levee-stored format`. --format does that remotely, but only for paths that \
+`allow-format` or `disk` in the node's levee-stored.toml names.
+
 Examples:
-  levee disk add host-3 /dev/nvme2n1 --format          format it first; it must be empty
-  levee disk add host-3 /srv/levee/disk-2 --format --size 100G
-  levee disk add host-3 /dev/nvme2n1                   already formatted with `levee-stored format`")]
+  levee disk add host-3 /dev/nvme2n1
+  levee disk add host-3 /dev/nvme2n1 --format          if `allow-format` names it; it must be empty
+  levee disk add host-3 /srv/levee/disk-2 --format --size 100G")]
     Add(Add),
     /// Move all data off a disk before removing it
     #[command(after_help = "\
@@ -181,7 +200,8 @@ empty, and removes it. If the command is interrupted, run it again to continue, 
 disk remove`.
 
 Examples:
-  levee disk replace 3 /dev/nvme4n1 --format
+  levee disk replace 3 /dev/nvme4n1                    after `levee-stored format` on its host
+  levee disk replace 3 /dev/nvme4n1 --format           if the node's `allow-format` names it
   levee disk replace 3 /srv/levee/disk-9 --format --size 100G")]
     Replace {
         #[command(flatten)]
@@ -220,7 +240,7 @@ pub struct Add {
 pub struct NewDisk {
     /// File or block device on the node's host
     pub path: PathBuf,
-    /// Format it as a Levee disk first; it must be empty
+    /// Format it as a Levee disk first; it must be empty, and named by the node's `allow-format`
     #[arg(long)]
     pub format: bool,
     /// Format it even if it holds data; that data is lost

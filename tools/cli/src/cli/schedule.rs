@@ -16,6 +16,9 @@ the schedule runs once.
 With --backup, one host backs the snapshots up into its repository: enable levee-backup.timer there, which runs \
 `levee backup run --scheduled`. The --keep options apply to the backups as well.
 
+With --freeze, each host takes the snapshots of its guests while their file systems are frozen: enable \
+levee-freeze.timer on all of them. What is missing after two minutes is taken without freezing, and reported.
+
 Examples:
   levee schedule create nightly vm1 vm2 --at '0 3 * * *' --keep-daily 7 --keep-weekly 4
   levee schedule create offsite '*' --at @daily --keep-daily 7 --backup
@@ -36,11 +39,21 @@ Examples:
         /// Also back up each snapshot
         #[arg(long)]
         backup: bool,
+        /// Freeze the file systems of guests, through the QEMU guest agent
+        #[arg(long)]
+        freeze: bool,
     },
     /// List the schedules, their next run and their last result
     #[command(visible_alias = "ls")]
     List(Listing),
-    /// Run a schedule now
+    /// Take the snapshots that are due for this host's guests, while they are frozen
+    #[command(after_help = "\
+levee-freeze.timer runs this every minute, as root. It serves the schedules that were created with --freeze.
+
+Example:
+  levee schedule freeze")]
+    Freeze,
+    /// Run a schedule now, without freezing
     Run {
         /// Name of the schedule
         #[arg(value_parser = values::volume)]

@@ -3,7 +3,9 @@
 use super::{Listing, Marks, Measure, Place};
 use crate::values;
 use clap::Subcommand;
+use clap::builder::NonEmptyStringValueParser;
 use levee_proto::api::SnapshotName;
+use std::path::PathBuf;
 use std::time::Duration;
 
 #[derive(Subcommand)]
@@ -13,9 +15,14 @@ pub enum Snapshot {
 The snapshot holds every write acknowledged before the command started. Snapshots of several volumes are taken at one \
 point in time, all or none.
 
+With --freeze, file systems are thawed in any case, even if the command is killed, and at the latest after --timeout. \
+A guest needs the QEMU guest agent, which is found from QEMU's command line; for a guest that uses iSCSI or NBD, give \
+--agent or --domain. LIBVIRT_DEFAULT_URI selects the libvirt.
+
 Examples:
   levee snapshot create vm1@before-upgrade
   levee snapshot create vm1@monday vm2@monday
+  levee snapshot create vm1@monday --freeze
   levee volume create vm2 --from vm1@monday     a clone of it")]
     Create {
         /// Volume, and name of its new snapshot
@@ -24,9 +31,8 @@ Examples:
         /// How long to wait until the snapshot is complete on enough copies
         #[arg(long, value_name = "TIME", value_parser = values::duration, default_value = "30s")]
         timeout: Duration,
-        /// Freeze the volumes' file systems meanwhile, for clean snapshots; they must be mounted on this host
-        #[arg(long)]
-        freeze: bool,
+        #[command(flatten)]
+        freeze: Freeze,
         #[command(flatten)]
         marks: Marks,
     },
@@ -175,4 +181,20 @@ Example:
 
 fn without_volume(text: &str) -> Result<String, String> {
     if text.contains('@') { Err("give only the part after '@'".into()) } else { values::name(text) }
+}
+
+#[derive(clap::Args)]
+pub struct Freeze {
+    /// Freeze the volumes' file systems meanwhile, for clean snapshots: those mounted on this host, or a guest's
+    #[arg(long)]
+    pub freeze: bool,
+    /// Freeze the guest whose agent has this socket; may be repeated
+    #[arg(long, value_name = "SOCKET", requires = "freeze")]
+    pub agent: Vec<PathBuf>,
+    /// Freeze this libvirt domain, through its agent; may be repeated
+    #[arg(long, value_name = "NAME", requires = "freeze", value_parser = NonEmptyStringValueParser::new())]
+    pub domain: Vec<String>,
+    /// Take no snapshot, and keep the guest frozen until standard input ends
+    #[arg(long, hide = true, requires = "freeze")]
+    pub keeper: bool,
 }

@@ -1,7 +1,7 @@
 //! `levee volume`.
 
 use super::node::Class;
-use super::{Listing, Place, SourceFile, TargetFile};
+use super::{Listing, VolumeExport, VolumeImport};
 use crate::values;
 use clap::{Args, Subcommand};
 use levee_proto::api::{MAX_FAMILY, SnapshotName, VolumeOptions};
@@ -13,8 +13,9 @@ pub enum Volume {
     Create(Create),
     /// List all volumes
     #[command(after_help = "\
-USED is the size of the allocated chunks, per copy. It is an upper bound: `levee volume show` counts exactly. COPIES \
-is the number of copies, and how many of them a write waits for.
+USED is the data of the volume and its snapshots, per copy, without what a clone reads from its parent; in a large \
+cluster it can be a few minutes old. With --json it is `space.stored`, while `used` is the size of the allocated \
+chunks. COPIES is the number of copies, and how many of them a write waits for. USED BY is the guest's name.
 
 Examples:
   levee volume list
@@ -283,6 +284,9 @@ Example:
 A snapshot is attached as VOLUME@NAME, read-only, whether its volume is in use or not. It cannot be deleted while it \
 is attached.
 
+Without --node, a volume that is attached stays where it is. If all nodes run on this host, as with `levee up`, the \
+meta server spreads volumes over them.
+
 With --node, a volume is taken from a node that is down. A guest that still runs there loses it for good.
 
 Examples:
@@ -294,10 +298,10 @@ Examples:
         /// Name of the volume, or VOLUME@NAME of a snapshot
         #[arg(value_parser = values::attachable)]
         name: String,
-        /// Node that serves it [default: the meta server picks one]
+        /// Node that serves it [default: that of this host if it can, else the meta server picks one]
         #[arg(long, value_parser = values::name)]
         node: Option<String>,
-        /// Serve it on the node of this host
+        /// Serve it on the node of this host, or fail
         #[arg(long, conflicts_with = "node")]
         here: bool,
         /// How long to wait until it is served
@@ -318,45 +322,10 @@ Examples:
     },
     /// Prepare, cancel or finish the live migration of an attached volume to another node
     Migrate(super::migrate::Migrate),
-    /// Import a disk image file into a volume; the volume must be detached
-    #[command(after_help = "\
-Run this on a machine with a storage daemon: the volume is attached there during the import. Zeros in the file take \
-no space in the volume. A file is treated as qcow2 if it has a qcow2 header.
-
-Examples:
-  levee volume create vm1 --size 20G
-  levee volume import debian-12.qcow2 vm1
-  levee volume import disk.raw vm1 --overwrite")]
-    Import {
-        #[command(flatten)]
-        source: SourceFile,
-        /// Name of the volume
-        #[arg(value_parser = values::volume)]
-        volume: String,
-        /// Overwrite the data in the volume
-        #[arg(long)]
-        overwrite: bool,
-        #[command(flatten)]
-        place: Place,
-    },
-    /// Export a volume or a snapshot to a disk image file; a volume must be detached
-    #[command(after_help = "\
-Run this on a machine with a storage daemon: the volume or snapshot is attached there during the export. The volume \
-of a snapshot may be in use.
-
-Examples:
-  levee volume export vm1 vm1.qcow2
-  levee volume export vm1 vm1.raw --format raw
-  levee volume export vm1@monday monday.qcow2")]
-    Export {
-        /// Name of the volume, or VOLUME@NAME of a snapshot
-        #[arg(value_parser = values::attachable)]
-        volume: String,
-        #[command(flatten)]
-        target: TargetFile,
-        #[command(flatten)]
-        place: Place,
-    },
+    /// Import a disk image into a new or a detached volume
+    Import(VolumeImport),
+    /// Export a volume or a snapshot to a disk image; a volume must be detached
+    Export(VolumeExport),
     /// Compare all copies of a volume, block by block
     #[command(after_help = "\
 A detached volume is attached during the check.

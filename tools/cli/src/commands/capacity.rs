@@ -2,8 +2,8 @@
 
 use crate::output::Output;
 use levee_api_client::{ClientError, MetaClient};
-use levee_proto::api::{CapacityInfo, ChangeLimits, ProblemKind};
-use levee_proto::units::{show_ratio, show_size};
+use levee_proto::api::{CapacityInfo, ChangeLimits, ProblemKind, Room};
+use levee_proto::units::{counted, show_ratio, show_size};
 
 pub async fn limits(meta: &MetaClient, change: Option<&ChangeLimits>, out: &Output) -> anyhow::Result<()> {
     let info = match change {
@@ -43,6 +43,7 @@ fn describe(info: &CapacityInfo) -> String {
         format!("Warn            {}", percent(limits.warn_percent)),
         format!("Full            {}", percent(limits.full_percent)),
     ];
+    lines.extend(info.room.map(|room| format!("Room            for {}", show_room(room))));
     lines.extend(classes(info).map(|(class, usage)| format!("{class:<16}{usage}")));
     let of_classes = info.classes.iter().filter(|class| class.level > info.level).flat_map(|class| &class.detail);
     lines.extend(info.detail.iter().chain(of_classes).map(|detail| format!("State           {detail}")));
@@ -56,8 +57,18 @@ pub fn classes(info: &CapacityInfo) -> impl Iterator<Item = (String, String)> {
             0 => format!("{}, usage not known yet", show_size(one.capacity)),
             all => format!("{} of {} used ({} %)", show_size(one.used), show_size(all), share(one.used, all)),
         };
-        (format!("Class {}", one.class.name()), usage)
+        let room = one.room.map(|room| format!("; room for {}", show_room(room))).unwrap_or_default();
+        (format!("Class {}", one.class.name()), usage + &room)
     })
+}
+
+pub fn show_room(Room { bytes, copies, has_spare_node }: Room) -> String {
+    let remark = match (has_spare_node, bytes) {
+        (true, _) => ", and to repair the loss of a node",
+        (false, 0) => ": too few nodes are up and have free space",
+        (false, _) => "",
+    };
+    format!("{} more data with {}{remark}", show_size(bytes), counted(copies.into(), "copy", "copies"))
 }
 
 /// Percent, rounded down; of nothing: 0.
@@ -72,7 +83,7 @@ mod tests {
 
     fn class(class: DiskClass, used: u64, level: CapacityLevel) -> ClassCapacity {
         let detail = (level == CapacityLevel::Full).then(|| format!("{} is full", class.name()));
-        ClassCapacity { class, capacity: 50 << 30, used: used << 30, reported: 50 << 30, level, detail }
+        ClassCapacity { class, capacity: 50 << 30, used: used << 30, reported: 50 << 30, level, detail, room: None }
     }
 
     #[test]
@@ -85,6 +96,7 @@ mod tests {
             used: 81 << 30,
             reported: 100 << 30,
             level: CapacityLevel::Warn,
+            room: None,
             detail: Some("the cluster fills up".into()),
             classes: vec![
                 class(DiskClass::Ssd, 49, CapacityLevel::Full),

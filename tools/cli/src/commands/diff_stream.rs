@@ -1,7 +1,6 @@
 //! `levee snapshot export-diff` and `import-diff`: a volume follows one in another cluster, without a repository
 //! between them.
 
-use super::transfer::is_fresh;
 use crate::cli::Place;
 use crate::errors::Usage;
 use crate::output::{Output, shown_on};
@@ -15,7 +14,8 @@ use levee_host::signals::Signals;
 use levee_host::temporary_attach::Borrow;
 use levee_host::transfer;
 use levee_host::transfer::stream::{self, Header};
-use levee_host::{attachment, diff, snapshots};
+use levee_host::{diff, snapshots};
+use levee_proto::Version;
 use levee_proto::api::{
     ByteRange, CreateSnapshots, DiffVolume, JobKind, ProblemKind, ResizeVolume, SnapshotInfo, SnapshotName,
     StreamProgress, VolumeInfo, snapshot_uuid, volume_uuid,
@@ -165,10 +165,10 @@ pub async fn import(
 ) -> anyhow::Result<()> {
     let header = tokio::task::spawn_blocking(|| stream::read_header(&mut stdin().lock())).await??;
     let volume = meta.volume(name).await?;
-    prepare(meta, &volume, &header, trust_base, place, out).await?;
+    let (volume, base) = prepare(meta, volume, &header, trust_base, place, out).await?;
     let mut signals = Signals::install()?;
     let job = out.job(format!("bringing {name} to {}", header.to));
-    let borrow = Borrow::new(meta, name, JobKind::Import, place.into());
+    let borrow = Borrow { base, ..Borrow::to_overwrite(meta, &volume, place.into()) };
     let taken = SnapshotName { volume: name.into(), snapshot: header.to.clone() };
     let (inner, content) = (job.clone(), header.to_content.or(header.to_uuid).unwrap_or_default());
     let (is_resumed, is_identified) = (header.after > 0, header.to_uuid.is_some());
@@ -188,31 +188,31 @@ pub async fn import(
     out.result(&json!({ "snapshots": taken_now }), || format!("Volume {name} is up to date with {taken}."))
 }
 
-/// Sees to it that the volume is what the stream begins with.
+/// Ensures that the volume is what the stream begins with, and returns it with the version that it then equals.
 async fn prepare(
     meta: &MetaClient,
-    volume: &VolumeInfo,
+    volume: VolumeInfo,
     header: &Header,
     trust_base: bool,
     place: &Place,
     out: &Output,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<(VolumeInfo, Option<Version>)> {
     let name = &volume.name;
     let (has, needs) = (show_size(volume.size), show_size(header.size));
     ensure!(volume.size == header.size, "volume '{name}' has {has}, and the stream needs {needs}: resize it first");
-    let is_unfinished = volume.job.as_ref().is_some_and(|job| job.kind == JobKind::Import);
+    let is_unfinished = volume.unfinished_import().is_some();
     if header.after > 0 {
         ensure!(is_unfinished, "volume '{name}' lacks the beginning: use `export-diff` without --after");
         // The meta servers check that it is the same stream.
-        return check_name_is_free(meta, name, header).await;
+        return check_name_is_free(meta, name, header).await.map(|()| (volume, None));
     }
     let Some(from) = &header.from else {
         // Where the stream brings nothing, whatever is there would stay.
         ensure!(
-            is_fresh(volume) || resumes_at_zero(volume, header),
+            volume.is_fresh() || resumes_at_zero(&volume, header),
             "volume '{name}' holds data already: the stream of a single snapshot needs a new volume"
         );
-        return check_name_is_free(meta, name, header).await;
+        return check_name_is_free(meta, name, header).await.map(|()| (volume, None));
     };
     let from = SnapshotName { volume: name.clone(), snapshot: from.clone() };
     let base = snapshots::complete(meta, &from).await.context("the stream continues from it")?;
@@ -222,7 +222,7 @@ async fn prepare(
     if is_unfinished {
         check_name_is_free(meta, name, header).await?;
         // It may have been another stream.
-        return start_over(meta, volume, &from).await;
+        return Ok((start_over(meta, &volume, &from).await?, Some(base.version)));
     }
     let what = DiffVolume { from: base.version, to: None };
     let changed = compare(meta, &from, &what, place, out).await?;
@@ -230,7 +230,7 @@ async fn prepare(
         changed.is_empty(),
         "volume '{name}' was written since {from}: `levee snapshot rollback {from}` reverts it"
     );
-    check_name_is_free(meta, name, header).await
+    check_name_is_free(meta, name, header).await.map(|()| (volume, Some(base.version)))
 }
 
 /// Whether an import of this very stream has ended before it recorded any progress. All that it wrote is written again.
@@ -272,16 +272,16 @@ async fn check_name_is_free(meta: &MetaClient, volume: &str, header: &Header) ->
 }
 
 /// Discards what an interrupted import has written, and keeps the volume's size.
-async fn start_over(meta: &MetaClient, volume: &VolumeInfo, base: &SnapshotName) -> anyhow::Result<()> {
-    if attachment::user(volume).is_some() {
-        // Refused while that import goes on. The rollback ends this job.
-        Marked::begin(meta, volume, JobKind::Import).await?;
-        detach_abandoned(meta, volume).await?;
-    }
+async fn start_over(meta: &MetaClient, volume: &VolumeInfo, base: &SnapshotName) -> anyhow::Result<VolumeInfo> {
+    // Refused while that import goes on. The rollback ends this job; if it fails, the import can still be resumed.
+    let recorded = volume.job.as_ref().and_then(|job| job.stream.clone());
+    Marked::begin_stream(meta, volume, JobKind::Import, recorded).await?;
+    detach_abandoned(meta, volume).await?;
     if meta.rollback(base).await?.size != volume.size {
         meta.resize(&volume.name, &ResizeVolume { size: volume.size, allow_shrink: true }).await?;
     }
-    Ok(())
+    // An import that has begun since the rollback must not count as one that was checked.
+    Ok(VolumeInfo { job: None, ..meta.volume(&volume.name).await? })
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use std::time::Duration;
 /// How long the meta servers may take to hear of a disk that a daemon has taken.
 const KNOWN_WITHIN: Duration = Duration::from_secs(30);
 
-async fn find(meta: &MetaClient, id: DiskId) -> anyhow::Result<DiskInfo> {
+pub async fn find(meta: &MetaClient, id: DiskId) -> anyhow::Result<DiskInfo> {
     let found = meta.disks().await?.into_iter().find(|disk| disk.id == id);
     found.with_context(|| format!("there is no disk {id}: `levee disk list` shows them"))
 }

@@ -3,20 +3,19 @@
 //! An image is a volume with a snapshot named [`IMAGE_SNAPSHOT`] that says what it was made of. Until that snapshot is
 //! taken there is just a volume, which is removed if anything goes wrong.
 
-use super::transfer::{self, Transferred};
+use super::transfer::{self, Target, Transferred};
 use crate::cli::{ImageImport, ImportOci, Listing, NewImage, Place, TargetFile};
 use crate::output::{Output, local};
 use crate::table::Columns;
 use anyhow::Context;
 use levee_api_client::{ClientError, MetaClient};
-use levee_host::job::Marked;
+use levee_host::job::{Marked, is_disposable};
 use levee_host::leftovers::detach_abandoned;
 use levee_host::settings::min_copies_for;
 use levee_host::signals::Signals;
 use levee_host::snapshots;
 use levee_host::transfer::Moved;
 use levee_image::{Format, Image, OpenOptions};
-use levee_proto::BLOCK_SIZE;
 use levee_proto::api::*;
 use levee_proto::units::show_size;
 use serde_json::json;
@@ -36,15 +35,10 @@ pub fn clone_of(image: &str, clone: &str) -> CreateClones {
 
 pub async fn import(meta: &MetaClient, args: &ImageImport, out: &Output) -> anyhow::Result<()> {
     let (name, min_copies) = (&args.new.name, min_copies_for(args.new.copies, args.new.min_copies)?);
-    let image = transfer::open(&args.source)?;
-    let (format, disk_size) = (image.format(), image.size());
-    let size = args.size.unwrap_or(disk_size.next_multiple_of(BLOCK_SIZE as u64));
-    if disk_size > size {
-        let (file, has) = (args.source.file.display(), show_size(disk_size));
-        anyhow::bail!("the disk in {file} has {has}, more than --size {}", show_size(size));
-    }
-    let (moved, taken) = store(meta, &args.new, size, min_copies, image, format.name(), out).await?;
-    let told = Transferred::new(name, &args.source.file, format, &moved);
+    let image = transfer::open(&args.source, out).await?;
+    let (file, format, size) = (image.name().to_owned(), image.format(), transfer::size_for(&image, &args.source)?);
+    let (moved, taken) = store(meta, &args.new, size, min_copies, image, format, out).await?;
+    let told = Transferred::named(name, &file, format, &moved);
     out.result(&json!({ "image": name, "snapshot": taken, "import": told }), || {
         let (file, amounts) = (&told.file, told.amounts());
         format!("Image {name} holds the disk of {file}: {amounts}; `levee volume create NAME --from {name}` clones it.")
@@ -102,7 +96,7 @@ async fn create(meta: &MetaClient, request: &CreateVolume) -> anyhow::Result<Vol
     };
     let name = &request.name;
     let there = meta.volume(name).await?;
-    if there.job.as_ref().is_none_or(|job| job.kind != JobKind::Import) {
+    if there.unfinished_import().is_none() {
         return Err(ClientError::Problem(taken).into());
     }
     // Refused while that import goes on.
@@ -127,7 +121,7 @@ pub async fn seal(
 /// An image that is not complete is no use to anybody. A snapshot that is taken already is completed by the cluster.
 pub async fn remove_half_made(meta: &MetaClient, made: &VolumeInfo, error: anyhow::Error) -> anyhow::Error {
     let name = &made.name;
-    let is_ours = meta.volume(name).await.is_ok_and(|there| there.id == made.id);
+    let is_ours = meta.volume(name).await.is_ok_and(|there| is_disposable(made, &there));
     if meta.snapshot(&snapshot_of(name)).await.is_ok() || !is_ours {
         return error;
     }
@@ -147,6 +141,8 @@ pub async fn export(
     let from = snapshot_of(name);
     let info = meta.snapshot(&from).await?;
     anyhow::ensure!(info.image.is_some(), "volume '{name}' has a snapshot {from}, but it is not an image");
+    let target = Target::open(target, info.size, out).await?;
+    let (file, format, is_stdout) = (target.path.clone(), target.format, target.is_stdout);
     // Whatever became of the volume since: what is exported is the snapshot.
     let clone = format!("{name}-export-{}", std::process::id());
     let request = CreateClones { copies: Some(1), min_copies: Some(1), ..clone_of(name, &clone) };
@@ -156,10 +152,9 @@ pub async fn export(
     let deleted = meta.discard_volume(&clone).await;
     let moved = exported?;
     deleted.with_context(|| format!("the image is exported, but its clone {clone} cannot be deleted"))?;
-    let told = Transferred::new(name, &target.file, transfer::format_of(target)?, &moved);
-    out.result(&json!({ "image": name, "export": told }), || {
-        format!("{} holds the disk of image {name}: {}.", told.file, told.amounts())
-    })
+    let told = Transferred::new(name, &file, format, &moved);
+    let text = format!("{} holds the disk of image {name}: {}.", told.file, told.amounts());
+    transfer::report_export(&json!({ "image": name, "export": told }), text, is_stdout, out)
 }
 
 const COLUMNS: Columns<'_> =

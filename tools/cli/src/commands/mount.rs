@@ -16,14 +16,16 @@ pub async fn mount(args: &Mount, global: &Global, out: &Output) -> Result<()> {
     let (levee, meta) = (cluster::program(global, args.node.as_deref())?, cluster::connect(global)?);
     // The tokens of two projects must not lead to the same mapping.
     let name = meta.full_name(&args.volume).await?;
-    let flags = args.options.iter().flat_map(|options| options.split(',')).map(String::from).collect();
+    // A partitioned disk is usually a guest's, whose programs and device files must give no rights on this host.
+    let flags = args.partition.map(|_| "nosuid,nodev").into_iter().chain(args.options.as_deref());
+    let flags = flags.flat_map(|options| options.split(',')).map(String::from).collect();
     let snapshot = SnapshotName::parse(&name);
     let options = Options { file_system: args.fs, read_only: args.read_only || snapshot.is_some(), flags };
     let Mounted { device, file_system, formatted, not_grown } = match snapshot {
-        Some(snapshot) => mount_snapshot(&meta, &levee, &snapshot, &args.directory, &options, out).await?,
+        Some(snapshot) => mount_snapshot(&meta, &levee, &snapshot, args, &options, out).await?,
         None => {
             let volume = Volume::lock(&levee, &name)?;
-            let mounted = volume.mount(&args.directory, &options)?;
+            let mounted = volume.mount_part(args.partition, &args.directory, &options)?;
             if args.grow {
                 volume.grow()?;
             }
@@ -34,8 +36,13 @@ pub async fn mount(args: &Mount, global: &Global, out: &Output) -> Result<()> {
         out.note(&format!("levee: warning: the file system of '{name}' keeps its old size: {why}"));
     }
     let (path, fs) = (args.directory.to_string_lossy(), file_system.name());
-    out.result(&json!({ "name": name, "path": path, "device": device, "fs": fs, "formatted": formatted }), || {
-        format!("{name} is mounted at {path} ({fs}{}).", if formatted { ", newly formatted" } else { "" })
+    let mut document = json!({ "name": name, "path": path, "device": device, "fs": fs, "formatted": formatted });
+    let mut what = name;
+    if let Some(number) = args.partition {
+        (document["partition"], what) = (number.into(), format!("Partition {number} of {what}"));
+    }
+    out.result(&document, || {
+        format!("{what} is mounted at {path} ({fs}{}).", if formatted { ", newly formatted" } else { "" })
     })
 }
 
@@ -44,7 +51,7 @@ async fn mount_snapshot(
     meta: &MetaClient,
     levee: &Levee,
     snapshot: &SnapshotName,
-    target: &Path,
+    Mount { directory: target, partition, .. }: &Mount,
     options: &Options,
     out: &Output,
 ) -> Result<Mounted> {
@@ -55,7 +62,7 @@ async fn mount_snapshot(
         let clone = snapshot_mount::clone_name(meta, snapshot, levee.node.as_deref()).await?;
         let volume = Volume::lock(levee, &clone)?;
         let created = snapshot_mount::create(meta, snapshot, &clone).await;
-        let error = match created.and_then(|()| volume.mount(target, options)) {
+        let error = match created.and_then(|()| volume.mount_part(*partition, target, options)) {
             Ok(mounted) => return Ok(mounted),
             Err(error) => error,
         };
@@ -65,7 +72,7 @@ async fn mount_snapshot(
         }
         error
     };
-    let mounted = Volume::lock(levee, &name)?.mount(target, options)?;
+    let mounted = Volume::lock(levee, &name)?.mount_part(*partition, target, options)?;
     out.note(&format!(
         "levee: warning: the journal of {name} is not replayed, so recent files may be missing. That needs a clone: \
          {why:#}"

@@ -8,7 +8,7 @@ use crate::output::Output;
 use crate::table::Columns;
 use levee_api_client::MetaClient;
 use levee_proto::api::*;
-use levee_proto::units::{counted, show_size, show_time};
+use levee_proto::units::{counted, show_time};
 use serde_json::json;
 
 const COLUMNS: Columns<'_> = Columns { always: &["TYPE", "LIMITS", "STORAGE", "COLD"], wide: &[] };
@@ -30,7 +30,7 @@ pub async fn types(command: &Type, meta: &MetaClient, out: &Output) -> anyhow::R
                 let storage = if one.storage.is_empty() { "-".into() } else { one.storage.to_string() };
                 vec![
                     one.name.clone(),
-                    describe(&one.policy),
+                    one.policy.describe(),
                     storage,
                     one.cold.as_ref().map_or("-".into(), cold::describe),
                 ]
@@ -44,7 +44,7 @@ pub async fn types(command: &Type, meta: &MetaClient, out: &Output) -> anyhow::R
     };
     let storage = if changed.storage.is_empty() { String::new() } else { format!("; {}", changed.storage) };
     let cold = changed.cold.map_or(String::new(), |policy| format!("; packs of {}", cold::describe(&policy)));
-    let limits = describe(&changed.policy);
+    let limits = changed.policy.describe();
     out.result(&changed, || format!("Volumes of type {} have {limits}{storage}{cold}.", changed.name))
 }
 
@@ -81,7 +81,7 @@ fn volume(volume: &VolumeInfo, out: &Output) -> anyhow::Result<()> {
 }
 
 fn project(name: &str, qos: &ProjectQos, out: &Output) -> anyhow::Result<()> {
-    let limits = describe(&IoPolicy { limits: qos.limits, burst: qos.burst, ..IoPolicy::default() });
+    let limits = IoPolicy { limits: qos.limits, burst: qos.burst, ..IoPolicy::default() }.describe();
     let default = qos.default_type.as_ref().map_or(String::new(), |name| format!("; its default type is {name}"));
     out.result(qos, || format!("Project {name} has {limits}{default}."))
 }
@@ -100,29 +100,7 @@ pub fn lines(volume: &VolumeInfo) -> Vec<String> {
 }
 
 fn effective(&VolumeQos { limits, burst, weight, project_limits, .. }: &VolumeQos) -> String {
-    let own = describe(&IoPolicy { limits, burst, weight, ..IoPolicy::default() });
-    let shared = rates(&project_limits).join(", ");
+    let own = IoPolicy { limits, burst, weight, ..IoPolicy::default() }.describe();
+    let shared = project_limits.described().join(", ");
     if shared.is_empty() { own } else { format!("{own}; its project has {shared}") }
-}
-
-fn describe(policy: &IoPolicy) -> String {
-    let mut parts = rates(&policy.limits);
-    parts.extend(policy.iops_per_gib.map(|rate| format!("{rate} IOPS per GiB")));
-    parts.extend(policy.bandwidth_per_gib.map(|rate| format!("{}/s per GiB", show_size(rate))));
-    if parts.is_empty() {
-        parts.push("no limits".into());
-    }
-    parts.extend(
-        policy.burst.map(|burst| format!("bursts of {} % for {}", burst.percent, show_time(burst.seconds.into()))),
-    );
-    parts.extend(policy.weight.map(|weight| format!("weight {weight}")));
-    parts.join(", ")
-}
-
-fn rates(limits: &IoRates) -> Vec<String> {
-    let units = [" IOPS", " read IOPS", " write IOPS", "/s", "/s of reads", "/s of writes"];
-    let show = |(unit, rate): (&str, Option<u64>)| {
-        Some(if unit.ends_with("IOPS") { rate?.to_string() } else { show_size(rate?) } + unit)
-    };
-    units.into_iter().zip(limits.each()).filter_map(show).collect()
 }

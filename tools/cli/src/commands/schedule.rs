@@ -8,21 +8,26 @@ use levee_api_client::MetaClient;
 use levee_proto::api::{Keep, Schedule, ScheduleInfo};
 use serde_json::json;
 
-pub async fn run(command: &cli::Schedule, meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
+pub async fn run(command: &cli::Schedule, meta: &MetaClient, global: &cli::Global, out: &Output) -> anyhow::Result<()> {
     match command {
-        cli::Schedule::Create { name, volumes, at, keep, backup } => {
+        cli::Schedule::Create { name, volumes, at, keep, backup, freeze } => {
             let schedule = Schedule {
                 name: name.clone(),
                 volumes: volumes.clone(),
                 at: at.clone(),
                 keep: keep.rules(),
                 backup: *backup,
+                freeze: *freeze,
             };
             let info = meta.create_schedule(&schedule).await?;
             warn_of_mistakes(meta, &info, out).await;
             let hint = if *backup { " Its backups need levee-backup.timer on one host." } else { "" };
-            out.result(&info, || format!("Schedule {name} is created; its first run is at {}.{hint}", next(&info)))
+            let more = if *freeze { " Freezing needs levee-freeze.timer on each host with guests." } else { "" };
+            out.result(&info, || {
+                format!("Schedule {name} is created; its first run is at {}.{hint}{more}", next(&info))
+            })
         }
+        cli::Schedule::Freeze => super::schedule_freeze::run(meta, global, out).await,
         cli::Schedule::List(how) => {
             shown(how, async || out.list(how, &meta.schedules().await?, &COLUMNS, row, NONE)).await
         }
@@ -30,6 +35,9 @@ pub async fn run(command: &cli::Schedule, meta: &MetaClient, out: &Output) -> an
             let info = meta.run_schedule(name).await?;
             if let Some(problem) = &info.problem {
                 anyhow::bail!("schedule '{name}' did not complete: {problem}");
+            }
+            if info.schedule.freeze {
+                out.note("levee: note: nothing was frozen: only the runs at the schedule's times freeze guests");
             }
             out.result(&info, || format!("Schedule {name} has run; `levee snapshot list` shows its snapshots."))
         }
@@ -68,11 +76,11 @@ fn next(info: &ScheduleInfo) -> String {
 }
 
 const COLUMNS: Columns<'_> =
-    Columns { always: &["SCHEDULE", "VOLUMES", "AT", "KEEPS", "LAST RUN", "NEXT RUN", "STATE"], wide: &[] };
+    Columns { always: &["SCHEDULE", "VOLUMES", "AT", "KEEPS", "LAST RUN", "NEXT RUN", "STATE"], wide: &["FREEZES"] };
 const NONE: &str = "No schedules. `levee schedule create` creates one.";
 
 fn row(info: &ScheduleInfo) -> Vec<String> {
-    let Schedule { name, volumes, at, keep, backup } = &info.schedule;
+    let Schedule { name, volumes, at, keep, backup, freeze } = &info.schedule;
     let state = match (info.backup_problem.as_ref().or(info.problem.as_ref()), info.last_ms) {
         (Some(problem), _) => format!("failed: {problem}"),
         (None, _) if !info.uncovered.is_empty() => format!("no longer covers {}", info.uncovered.join(" ")),
@@ -82,8 +90,9 @@ fn row(info: &ScheduleInfo) -> Vec<String> {
         (None, Some(_)) => "done".into(),
         (None, None) => "has not run".into(),
     };
+    let freezes = if *freeze { "yes" } else { "no" };
     let last = info.last_ms.map_or("-".into(), local);
-    vec![name.clone(), volumes.join(" "), at.clone(), kept(keep), last, next(info), state]
+    vec![name.clone(), volumes.join(" "), at.clone(), kept(keep), last, next(info), state, freezes.into()]
 }
 
 /// `7 daily, 4 weekly`

@@ -32,11 +32,13 @@ pub async fn create(
     };
     let bar = out.spinner(format!("taking {}", joined(names)));
     let done = take(meta, &request, timeout).await;
-    let thawed_early = frozen.into_iter().map(Frozen::thaw).filter(|has_lasted| !has_lasted).count();
     bar.finish_and_clear();
-    let done = done?;
+    let done = match done {
+        Ok(done) => done,
+        Err(error) => return Err(Frozen::thaw_after(frozen, error)),
+    };
     anyhow::ensure!(
-        thawed_early == 0,
+        Frozen::thaw_all(frozen).map_err(|error| anyhow::anyhow!("{} is taken, but {error}", joined(names)))?,
         "{} is taken, but a file system did not stay frozen until then: it is only as clean as after a crash",
         joined(names)
     );

@@ -213,6 +213,8 @@ fn describe(status: &Status<'_>, out: &Output) -> String {
         volumes.degraded,
         volumes.stalled,
     );
+    let room = status.capacity.as_ref().and_then(|capacity| capacity.room);
+    text.extend(room.map(|room| format!("Room          for {}\n", capacity::show_room(room))));
     let classes = status.capacity.iter().flat_map(capacity::classes);
     text.extend(classes.map(|(class, usage)| format!("{class:<14}{usage}\n")));
     text.extend(status.packs.line());

@@ -1,16 +1,25 @@
 //! `levee volume import` and `export`: a whole disk from a file into a volume, and back.
 
-use crate::cli::{FileFormat, Place, SourceFile, TargetFile};
-use crate::errors::Usage;
+mod http;
+mod source;
+mod target;
+
+pub use source::open;
+pub use target::{Target, format_of};
+
+use crate::cli::{Place, SourceFile, VolumeExport, VolumeImport};
 use crate::output::Output;
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use levee_api_client::MetaClient;
+use levee_host::job::{is_disposable, this_command};
 use levee_host::progress::Update;
+use levee_host::settings::{DEFAULT_COPIES, min_copies_for};
 use levee_host::signals::Signals;
 use levee_host::temporary_attach::Borrow;
-use levee_host::transfer::{self, Moved, PartFile};
-use levee_image::{Format, Image, OpenOptions};
-use levee_proto::api::{JobKind, VolumeInfo};
+use levee_host::transfer::{self, Moved};
+use levee_image::{Format, Image};
+use levee_proto::BLOCK_SIZE;
+use levee_proto::api::{CreateVolume, JobKind, ProblemKind, VolumeInfo, VolumeOptions};
 use levee_proto::units::show_size;
 use serde::Serialize;
 use std::path::Path;
@@ -31,10 +40,15 @@ pub struct Transferred<'a> {
 
 impl<'a> Transferred<'a> {
     pub fn new(volume: &'a str, file: &Path, format: Format, moved: &Moved) -> Transferred<'a> {
+        Transferred::named(volume, file, format.name(), moved)
+    }
+
+    /// The same for any format that can be read.
+    pub fn named(volume: &'a str, file: &Path, format: &'static str, moved: &Moved) -> Transferred<'a> {
         Transferred {
             volume,
             file: file.display().to_string(),
-            format: format.name(),
+            format,
             size: moved.size,
             data: moved.data,
             crc32c: format!("{:08x}", moved.checksum),
@@ -48,55 +62,116 @@ impl<'a> Transferred<'a> {
     }
 }
 
-/// Opens the file of an import.
-pub fn open(source: &SourceFile) -> anyhow::Result<Image> {
-    let options = OpenOptions {
-        format: source.format.map(FileFormat::format),
-        allow_backing: source.allow_backing,
-        allow_expansion: source.allow_expansion,
+#[derive(Serialize)]
+struct Imported<'a> {
+    #[serde(flatten)]
+    told: &'a Transferred<'a>,
+    /// The volume did not exist before.
+    created: bool,
+}
+
+/// The size of a volume that is created for an image.
+pub fn size_for(image: &Image, source: &SourceFile) -> anyhow::Result<u64> {
+    let (file, has) = (image.name().display(), image.size());
+    let size = source.size.unwrap_or(has);
+    ensure!(has <= size, "the disk in {file} has {has} bytes, more than the {size} bytes of --size");
+    Ok(size.next_multiple_of(BLOCK_SIZE as u64))
+}
+
+pub async fn import(meta: &MetaClient, args: &VolumeImport, out: &Output) -> anyhow::Result<()> {
+    let VolumeImport { source, volume: name, new, place, .. } = args;
+    // An existing volume may have more copies than the default.
+    new.copies.map(|copies| min_copies_for(copies, new.min_copies)).transpose()?;
+    let image = open(source, out).await?;
+    let (file, format, is_stream) = (image.name().to_owned(), image.format(), image.is_stream());
+    let size = size_for(&image, source)?;
+    let existing = match meta.volume(name).await {
+        Err(error) if error.is(ProblemKind::NotFound) => None,
+        found => Some(found?),
     };
-    let image = Image::open(&source.file, options)?;
-    anyhow::ensure!(image.size() > 0, "{}: the image is empty", source.file.display());
-    Ok(image)
+    if let Some(volume) = &existing {
+        check_settings(volume, args)?;
+        check_overwrite(volume, size, args.overwrite, out).await?;
+    }
+    let (mut signals, created) = (Signals::install()?, existing.is_none());
+    let volume = match existing {
+        Some(volume) => volume,
+        None => meta.create_volume(&new_volume(args, size)?).await?,
+    };
+    let moved = match fill(meta, &mut signals, image, &volume, false, place, out).await {
+        Ok(moved) => moved,
+        Err(error) => return Err(clean_up(meta, &volume, created, is_stream, error).await),
+    };
+    let told = Transferred::named(name, &file, format, &moved);
+    out.result(&Imported { told: &told, created }, || {
+        let how = if created { "is created, and holds" } else { "holds" };
+        format!("Volume {name} {how} the disk of {}: {}.", told.file, told.amounts())
+    })
 }
 
-/// Whether a volume has never held anything.
-pub fn is_fresh(volume: &VolumeInfo) -> bool {
-    volume.chunks == 0 && volume.parent.is_none()
+fn new_volume(args: &VolumeImport, size: u64) -> anyhow::Result<CreateVolume> {
+    let (new, copies) = (&args.new, args.new.copies.unwrap_or(DEFAULT_COPIES));
+    Ok(CreateVolume {
+        class: new.class.map(Into::into),
+        options: VolumeOptions { encrypt: new.encrypt, volume_type: new.volume_type.clone(), ..Default::default() },
+        ..CreateVolume::new(args.volume.clone(), size, copies, min_copies_for(copies, new.min_copies)?)
+    })
 }
 
-pub async fn import(
-    meta: &MetaClient,
-    source: &SourceFile,
-    name: &str,
-    overwrite: bool,
-    place: &Place,
-    out: &Output,
-) -> anyhow::Result<()> {
-    let image = open(source)?;
-    let format = image.format();
-    let volume = meta.volume(name).await?;
-    anyhow::ensure!(
-        !volume.image,
-        "'{name}' is an image, which is read-only: use `levee image import` with a new name"
+/// Options that match are accepted, so that an interrupted command can be repeated.
+fn check_settings(volume: &VolumeInfo, args: &VolumeImport) -> anyhow::Result<()> {
+    let (name, new) = (&args.volume, &args.new);
+    ensure!(!volume.image, "'{name}' is an image, which is read-only: use `levee image import` with a new name");
+    let volume_type = volume.qos.as_ref().and_then(|qos| qos.volume_type.as_ref());
+    for (option, differs) in [
+        ("--encrypt", new.encrypt && volume.encryption.is_none()),
+        ("--copies", new.copies.is_some_and(|copies| copies != volume.copies)),
+        ("--min-copies", new.min_copies.is_some_and(|copies| copies != volume.min_copies)),
+        ("--class", new.class.is_some_and(|class| Some(class.into()) != volume.class)),
+        ("--type", new.volume_type.is_some() && new.volume_type.as_ref() != volume_type),
+    ] {
+        ensure!(!differs, "volume '{name}' exists, and does not match {option}: omit that, or choose a new name");
+    }
+    Ok(())
+}
+
+async fn check_overwrite(volume: &VolumeInfo, size: u64, overwrite: bool, out: &Output) -> anyhow::Result<()> {
+    let (name, has) = (&volume.name, volume.size);
+    ensure!(
+        size <= has,
+        "volume '{name}' is too small: it has {has} bytes, and the disk needs {size}; `levee volume resize {name} \
+         --size {}K` enlarges it",
+        size >> 10
     );
-    if image.size() > volume.size {
-        let (has, needs) = (show_size(volume.size), show_size(image.size()));
-        anyhow::bail!("volume '{name}' of {has} is too small: the disk in {} has {needs}", source.file.display());
+    if volume.is_fresh() || volume.unfinished_import().is_some() {
+        return Ok(());
     }
-    let unfinished = volume.job.as_ref().is_some_and(|job| job.kind == JobKind::Import);
-    if !is_fresh(&volume) && !overwrite && !unfinished {
-        anyhow::bail!("volume '{name}' holds data already; --overwrite replaces all of it");
+    ensure!(overwrite, "volume '{name}' holds data already; --overwrite replaces all of it");
+    out.confirm(async { Ok(format!("This overwrites {}", super::loss::content(volume))) }).await
+}
+
+/// Removes the volume if the failed import has created it, and says what is left. What a stream has delivered is kept,
+/// because it may not be repeatable.
+async fn clean_up(
+    meta: &MetaClient,
+    volume: &VolumeInfo,
+    created: bool,
+    is_stream: bool,
+    error: anyhow::Error,
+) -> anyhow::Error {
+    let name = &volume.name;
+    let incomplete = format!("volume '{name}' was not imported completely; repeat the import before you use it");
+    let now = match meta.volume(name).await {
+        Ok(now) if now.id == volume.id => now,
+        Ok(_) => return error,
+        Err(_) => return error.context(incomplete),
+    };
+    // Another command may have taken the name's volume meanwhile.
+    let is_ours = now.job.as_ref().is_some_and(|job| job.by == this_command());
+    if created && is_disposable(volume, &now) && !(is_ours && is_stream) && meta.discard_volume(name).await.is_ok() {
+        return error.context(format!("volume '{name}' was not created"));
     }
-    if !is_fresh(&volume) && !unfinished {
-        out.confirm(async { Ok(format!("This overwrites {}", super::loss::content(&volume))) }).await?;
-    }
-    let mut signals = Signals::install()?;
-    let moved = fill(meta, &mut signals, image, &volume, false, place, out)
-        .await
-        .with_context(|| format!("volume '{name}' was not imported completely; repeat the import before you use it"))?;
-    let told = Transferred::new(name, &source.file, format, &moved);
-    out.result(&told, || format!("Volume {name} holds the disk of {}: {}.", told.file, told.amounts()))
+    if is_ours { error.context(incomplete) } else { error }
 }
 
 /// Fills a volume that is not in use. `goes_on`: it counts as unfinished until something else is done.
@@ -110,7 +185,7 @@ pub async fn fill(
     out: &Output,
 ) -> anyhow::Result<Moved> {
     let job = out.job(format!("importing {}", volume.name));
-    let borrow = Borrow { goes_on, ..Borrow::new(meta, &volume.name, JobKind::Import, place.into()) };
+    let borrow = Borrow { goes_on, ..Borrow::to_overwrite(meta, volume, place.into()) };
     let (size, inner) = (volume.size, job.clone());
     let outcome = borrow.run(signals, &job, move |borrowed| {
         inner.begin(size);
@@ -121,62 +196,46 @@ pub async fn fill(
     outcome
 }
 
-pub async fn export(
-    meta: &MetaClient,
-    name: &str,
-    target: &TargetFile,
-    place: &Place,
-    out: &Output,
-) -> anyhow::Result<()> {
+pub async fn export(meta: &MetaClient, args: &VolumeExport, out: &Output) -> anyhow::Result<()> {
+    let VolumeExport { volume: name, target, place } = args;
+    format_of(target)?;
+    let target = Target::open(target, meta.volume(name).await?.size, out).await?;
+    let (file, format, is_stdout) = (target.path.clone(), target.format, target.is_stdout);
     let mut signals = Signals::install()?;
     let moved = export_volume(meta, &mut signals, (name, JobKind::Export), target, place, out).await?;
-    let told = Transferred::new(name, &target.file, format_of(target)?, &moved);
-    out.result(&told, || format!("{} holds the disk of volume {name}: {}.", told.file, told.amounts()))
+    let told = Transferred::new(name, &file, format, &moved);
+    report_export(&told, format!("{} holds the disk of volume {name}: {}.", told.file, told.amounts()), is_stdout, out)
 }
 
-/// The format of a file that is to be written; a name that contradicts it is refused.
-pub fn format_of(target: &TargetFile) -> anyhow::Result<Format> {
-    let asked = target.format.map(FileFormat::format);
-    let foreign = ["vmdk", "vdi", "vhd", "vhdx", "vpc", "qed", "gz", "xz", "zst"];
-    let extension = target.file.extension().and_then(|e| e.to_str()).unwrap_or_default().to_ascii_lowercase();
-    let file = target.file.display();
-    if foreign.contains(&extension.as_str()) && asked.is_none() {
-        return Err(Usage(format!(
-            "{file}: .{extension} is not a supported format: name it .qcow2 or .raw, or use --format"
-        ))
-        .into());
+/// If standard output has carried the disk, the result goes to standard error.
+pub fn report_export(document: &impl Serialize, text: String, is_stdout: bool, out: &Output) -> anyhow::Result<()> {
+    if is_stdout {
+        out.note(&text);
+        return Ok(());
     }
-    match (asked, Format::of_name(&target.file)) {
-        (Some(asked), Some(named)) if asked != named => {
-            let (asked, named) = (asked.name(), named.name());
-            Err(Usage(format!("{file}: its name says {named} and --format says {asked}: change one of them")).into())
-        }
-        (asked, named) => Ok(asked.or(named).unwrap_or(Format::Qcow2)),
-    }
+    out.result(document, || text)
 }
 
-/// Writes the disk of a volume that is not in use to a file.
+/// Writes the disk of a volume that is not in use.
 pub async fn export_volume(
     meta: &MetaClient,
     signals: &mut Signals,
     (name, kind): (&str, JobKind),
-    target: &TargetFile,
+    target: Target,
     place: &Place,
     out: &Output,
 ) -> anyhow::Result<Moved> {
-    let format = format_of(target)?;
-    let volume = meta.volume(name).await?;
-    let (part, file) = PartFile::create(&target.file, target.overwrite)?;
+    let (size, failure) = (target.size, target.failure());
+    let (part, create) = target.begin()?;
     let job = out.job(format!("exporting {name}"));
-    let borrow = Borrow::new(meta, name, kind, place.into());
-    let (size, inner, path) = (volume.size, job.clone(), target.file.clone());
+    let (borrow, inner) = (Borrow::new(meta, name, kind, place.into()), job.clone());
     let outcome = borrow.run(signals, &job, move |borrowed| {
         inner.begin(size);
-        transfer::drain(&borrowed.socket, borrowed.mapped, (file, &path), format, &inner)
+        transfer::drain(&borrowed.socket, borrowed.mapped, create, &inner)
     });
     let outcome = outcome.await;
     job.progress.report(Update::Done);
-    let moved = outcome.with_context(|| format!("{} was not written", target.file.display()))?;
-    part.keep()?;
+    let moved = outcome.context(failure)?;
+    part.map(|part| part.keep()).transpose()?;
     Ok(moved)
 }

@@ -19,7 +19,7 @@ const COLUMNS: Columns<'_> =
 pub async fn run(command: &Trash, meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
     match command {
         Trash::List(how) => {
-            lists::shown(how, async || out.list(how, &meta.trash(None).await?, &COLUMNS, row, EMPTY)).await
+            lists::shown(how, async || out.list(how, &meta.measured_trash().await?, &COLUMNS, row, EMPTY)).await
         }
         Trash::Empty => purge_all(meta, &meta.trash(None).await?, out).await,
         Trash::Retention { seconds } => retention(meta, *seconds, out).await,
@@ -31,7 +31,7 @@ fn row(volume: &TrashedVolume) -> Vec<String> {
         volume.name.clone(),
         volume.id.to_string(),
         show_size(volume.size),
-        show_size(volume.used),
+        super::usage::cell(volume.space.map(|space| space.stored), volume.used),
         local(volume.deleted_ms),
         local(volume.expires_ms),
         volume.copies.to_string(),

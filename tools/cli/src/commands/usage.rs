@@ -103,6 +103,11 @@ async fn count(gateway: &Gateway, name: &str, silence: Duration, bar: &ProgressB
     anyhow::bail!("{} stopped before the end: try again when the node is up", gateway.node)
 }
 
+/// A measured size for a list. A volume without allocated chunks needs no measurement.
+pub fn cell(measured: Option<u64>, allocated: u64) -> String {
+    measured.or((allocated == 0).then_some(0)).map_or("unknown".into(), show_size)
+}
+
 /// What was found, in lines.
 pub fn lines(found: &Found) -> Vec<String> {
     let usage = match found {

@@ -12,7 +12,7 @@ use levee_host::settings::{self, DEFAULT_COPIES, min_copies_for};
 use levee_host::snapshot_mount::is_hidden;
 use levee_proto::api::{
     ClassChoice, CreateVolume, Family, NUMBER_MARK, NodeInfo, ParentName, SnapshotInfo, StorageSettings, VolumeInfo,
-    VolumeLatency, VolumeReport, VolumeUsage,
+    VolumeLatency, VolumeReport, VolumeSpace, VolumeUsage,
 };
 use levee_proto::units::{show_size, show_time};
 use serde::Serialize;
@@ -44,8 +44,8 @@ pub async fn create(meta: &MetaClient, args: &Create, out: &Output) -> anyhow::R
 }
 
 const COLUMNS: Columns<'_> = Columns {
-    always: &["VOLUME", "SIZE", "USED", "COPIES", "NODE", "GUEST", "STATE"],
-    wide: &["CHUNKS", "SNAPSHOTS", "PARENT", "LABELS", "PROTECTED", "LAST BACKUP"],
+    always: &["VOLUME", "SIZE", "USED", "COPIES", "NODE", "GUEST", "USED BY", "STATE"],
+    wide: &["CHUNKS", "SNAPSHOTS", "PARENT", "LABELS", "PROTECTED", "LAST BACKUP", "ON DISKS", "DELETED PARENTS"],
 };
 
 /// What one name on the command line stands for.
@@ -58,7 +58,7 @@ pub fn family(name: &str, count: Option<u32>, first: u32) -> Result<Family, Usag
 
 /// Images have a list of their own.
 pub async fn list(meta: &MetaClient, how: &Listing, out: &Output) -> anyhow::Result<()> {
-    let mut volumes = meta.volumes().await?;
+    let mut volumes = meta.measured_volumes().await?;
     volumes.retain(|volume| !volume.image && (out.is_wide() || !is_hidden(volume)));
     let volumes: Vec<_> = volumes.iter().map(|volume| Listed { volume, used: loss::allocated(volume) }).collect();
     out.list(how, &volumes, &COLUMNS, row, "No volumes. `levee volume create NAME --size 10G` creates one.")
@@ -73,15 +73,18 @@ struct Listed<'v> {
 }
 
 fn row(&Listed { volume, used }: &Listed<'_>) -> Vec<String> {
+    let size = |of: fn(&VolumeSpace) -> u64| usage::cell(volume.space.as_deref().map(of), used);
+    let guest_name = attachment::user(volume).and_then(|user| user.report.as_ref()?.front_end.guest.clone());
     let parent =
         |parent: &ParentName| format!("{}@{}", parent.volume.as_deref().unwrap_or("(deleted)"), parent.snapshot);
     vec![
         volume.name.clone(),
         show_size(volume.size),
-        show_size(used),
+        size(|space| space.stored),
         format!("{}/{}", volume.copies, volume.min_copies),
         attachment::user(volume).map_or("-".into(), |a| a.node_name.clone()),
         guest(volume).into(),
+        guest_name.unwrap_or_else(|| "-".into()),
         volume.status.clone(),
         volume.chunks.to_string(),
         volume.snapshots.to_string(),
@@ -89,6 +92,8 @@ fn row(&Listed { volume, used }: &Listed<'_>) -> Vec<String> {
         marks::labels(&volume.labels, "-"),
         marks::protection(volume.protected),
         volume.last_backup.as_ref().map_or("-".into(), |last| local(last.taken_ms)),
+        size(|space| space.on_disks),
+        volume.space.as_ref().map_or("unknown".into(), |space| show_size(space.deleted_parents)),
     ]
 }
 
@@ -245,7 +250,7 @@ fn front_end_lines(report: &VolumeReport) -> Vec<String> {
         (true, false) => Some("not connected".to_string()),
         (true, true) if report.outdated => Some("unknown; one was connected when its node went down".to_string()),
         (true, true) => {
-            let process = front_end.process.map_or_else(|| "a process".into(), |pid| format!("process {pid}"));
+            let process = front_end.user();
             let state =
                 if front_end.started { "its guest uses the disk" } else { "its guest has not started the disk" };
             let since = show_time(front_end.seconds);

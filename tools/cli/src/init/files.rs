@@ -1,6 +1,6 @@
 //! The daemons' configuration of one host: the samples, with this host's values in them.
 
-use super::plan::{Host, Plan};
+use super::plan::{Host, NodePlan, Plan};
 use super::specs::DiskSpec;
 use crate::login::files::{CA_FILE, TOKEN_FILE};
 use levee_proto::api::Principal;
@@ -66,32 +66,33 @@ pub fn of(plan: &Plan<'_>, host: &Host<'_>) -> Vec<File> {
     if let Some(id) = host.member {
         files.push(File::public(folder.join(META_FILE), meta(plan, host, id)));
     }
-    if let Some(node) = host.node {
-        let disks: Vec<_> = node.disks.iter().map(DiskSpec::option).collect();
-        let data: Vec<_> = plan.data(node).iter().map(ToString::to_string).collect();
-        let mut set = vec![
-            ("name", text(&node.name)),
-            ("meta", list(&plan.meta_urls())),
-            ("admin", text(&plan.admin(node).to_string())),
-            ("data", list(&data)),
-        ];
-        if !disks.is_empty() {
-            set.push(("disk", list(&disks)));
-        }
-        set.extend(plan.zone(node).map(|zone| ("zone", text(zone))));
-        set.extend(plan.rack(node).map(|rack| ("rack", text(rack))));
-        files.push(File::public(
-            folder.join(NODE_FILE),
-            fill(&with_credentials(plan, NODE_SAMPLE, NODE_CREDENTIALS), &set),
-        ));
+    if let Some(spec) = host.node {
+        files.push(File::public(folder.join(NODE_FILE), node(&plan.node(spec))));
     }
     files
+}
+
+pub fn node(plan: &NodePlan<'_>) -> String {
+    let disks: Vec<_> = plan.spec.disks.iter().map(DiskSpec::option).collect();
+    let data: Vec<_> = plan.data().iter().map(ToString::to_string).collect();
+    let mut set = vec![
+        ("name", text(&plan.spec.name)),
+        ("meta", list(&plan.meta_urls)),
+        ("admin", text(&plan.admin().to_string())),
+        ("data", list(&data)),
+    ];
+    if !disks.is_empty() {
+        set.push(("disk", list(&disks)));
+    }
+    set.extend(plan.zone.map(|zone| ("zone", text(zone))));
+    set.extend(plan.rack.map(|rack| ("rack", text(rack))));
+    fill(&with_credentials(plan.is_secured, NODE_SAMPLE, NODE_CREDENTIALS), &set)
 }
 
 fn meta(plan: &Plan<'_>, host: &Host<'_>, id: usize) -> String {
     let peers: Vec<_> = plan.meta_urls().iter().enumerate().map(|(i, url)| format!("{}={url}", i + 1)).collect();
     let listen = text(&plan.member(host.address).to_string());
-    let sample = with_credentials(plan, META_SAMPLE, META_CREDENTIALS);
+    let sample = with_credentials(!plan.args.insecure, META_SAMPLE, META_CREDENTIALS);
     let mut set = vec![("id", id.to_string()), ("listen", listen), ("peers", list(&peers))];
     let names = plan.names_of(host.address);
     set.extend((!names.is_empty()).then(|| ("api-names", list(&names))));
@@ -102,10 +103,10 @@ fn meta(plan: &Plan<'_>, host: &Host<'_>, id: usize) -> String {
 }
 
 /// The sample with the option `credentials` set, or commented out for an open cluster.
-fn with_credentials(plan: &Plan<'_>, sample: &str, file: &str) -> String {
-    match plan.args.insecure {
-        true => sample.replace("\ncredentials = ", "\n#credentials = "),
-        false => fill(sample, &[("credentials", text(&format!("{CONFIG_DIR}/{file}")))]),
+fn with_credentials(is_secured: bool, sample: &str, file: &str) -> String {
+    match is_secured {
+        true => fill(sample, &[("credentials", text(&format!("{CONFIG_DIR}/{file}")))]),
+        false => sample.replace("\ncredentials = ", "\n#credentials = "),
     }
 }
 

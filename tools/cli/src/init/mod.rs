@@ -5,11 +5,13 @@
 
 pub mod check;
 mod files;
+pub mod join;
 mod plan;
 mod specs;
 mod steps;
 
-pub use files::CONFIG_DIR;
+pub use files::{CONFIG_DIR, META_FILE, NODE_FILE};
+pub use plan::NodePlan;
 pub use specs::{HostSpec, NodeSpec, PlaceSpec};
 
 use crate::cli::InitPlan;

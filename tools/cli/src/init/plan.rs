@@ -26,6 +26,42 @@ pub struct Host<'a> {
     pub node: Option<&'a NodeSpec>,
 }
 
+/// One node of a new cluster, or of one that runs.
+pub struct NodePlan<'a> {
+    pub spec: &'a NodeSpec,
+    pub meta_urls: Vec<String>,
+    pub is_secured: bool,
+    /// Of the admin endpoint; the cores use the following ones.
+    pub port: u16,
+    pub cores: Option<u16>,
+    pub disk_size: Option<u64>,
+    pub zone: Option<&'a str>,
+    pub rack: Option<&'a str>,
+}
+
+impl NodePlan<'_> {
+    pub fn check(&self) -> Result<(), Usage> {
+        check_reachable(self.spec.address)?;
+        if let (Some(file), None) = (self.spec.disks.iter().find(|disk| !is_device(&disk.path)), self.disk_size) {
+            let file = file.path.display();
+            return Err(Usage(format!("{file} is not under /dev: set the size of such files with --disk-size")));
+        }
+        match self.port.checked_add(cores(self.cores)) {
+            Some(_) => Ok(()),
+            None => Err(Usage(format!("the cores need ports above {}: choose others with --node-port", self.port))),
+        }
+    }
+
+    pub fn admin(&self) -> SocketAddr {
+        SocketAddr::new(self.spec.address, self.port)
+    }
+
+    /// One address for each core.
+    pub fn data(&self) -> Vec<SocketAddr> {
+        (1..=cores(self.cores)).map(|core| SocketAddr::new(self.spec.address, self.port + core)).collect()
+    }
+}
+
 impl<'a> Plan<'a> {
     /// Refuses what the daemons would refuse later, one by one, on their hosts.
     pub fn new(args: &'a InitPlan) -> Result<Self, Usage> {
@@ -43,20 +79,15 @@ impl<'a> Plan<'a> {
             return refuse(format!("two nodes have the address {twice}: a host has one storage daemon"));
         }
         check_addresses(args)?;
-        let files = args.node.iter().flat_map(|node| &node.disks).find(|disk| !is_device(&disk.path));
-        if let (Some(file), None) = (files, args.disk_size) {
-            return refuse(format!(
-                "{} is not under /dev: set the size of such files with --disk-size",
-                file.path.display()
-            ));
-        }
+        let plan = Plan { args };
+        args.node.iter().try_for_each(|spec| plan.node(spec).check())?;
         let named = |place: &&PlaceSpec| args.node.iter().any(|node| node.name == place.node);
         if let Some(place) = args.zone.iter().chain(&args.rack).find(|place| !named(place)) {
             return refuse(format!("no --node is called {}: its zone or rack cannot be set", place.node));
         }
-        let ports = args.node_port..=args.node_port.saturating_add(cores(args));
+        let ports = args.node_port..=args.node_port.saturating_add(cores(args.cores));
         let collides = |offset| args.meta_port.checked_add(offset).is_none_or(|port| ports.contains(&port));
-        if collides(0) || collides(INTERNAL_PORT_OFFSET) || args.node_port.checked_add(cores(args)).is_none() {
+        if collides(0) || collides(INTERNAL_PORT_OFFSET) {
             return refuse(format!(
                 "nodes would use the ports {} to {}, the meta servers {} and {}: choose others with --node-port and \
                  --meta-port",
@@ -66,7 +97,7 @@ impl<'a> Plan<'a> {
                 u32::from(args.meta_port) + u32::from(INTERNAL_PORT_OFFSET)
             ));
         }
-        Ok(Plan { args })
+        Ok(plan)
     }
 
     pub fn hosts(&self) -> impl Iterator<Item = Host<'a>> {
@@ -92,21 +123,17 @@ impl<'a> Plan<'a> {
         SocketAddr::new(address, self.args.meta_port)
     }
 
-    pub fn admin(&self, node: &NodeSpec) -> SocketAddr {
-        SocketAddr::new(node.address, self.args.node_port)
-    }
-
-    /// One address for each core.
-    pub fn data(&self, node: &NodeSpec) -> Vec<SocketAddr> {
-        (1..=cores(self.args)).map(|core| SocketAddr::new(node.address, self.args.node_port + core)).collect()
-    }
-
-    pub fn zone(&self, node: &NodeSpec) -> Option<&'a str> {
-        place_of(&self.args.zone, node)
-    }
-
-    pub fn rack(&self, node: &NodeSpec) -> Option<&'a str> {
-        place_of(&self.args.rack, node)
+    pub fn node(&self, spec: &'a NodeSpec) -> NodePlan<'a> {
+        NodePlan {
+            spec,
+            meta_urls: self.meta_urls(),
+            is_secured: !self.args.insecure,
+            port: self.args.node_port,
+            cores: self.args.cores,
+            disk_size: self.args.disk_size,
+            zone: place_of(&self.args.zone, spec),
+            rack: place_of(&self.args.rack, spec),
+        }
     }
 
     pub fn meta_urls(&self) -> Vec<String> {
@@ -154,12 +181,18 @@ fn named_hosts(args: &InitPlan) -> impl Iterator<Item = (IpAddr, Option<&String>
 fn check_addresses(args: &InitPlan) -> Result<(), Usage> {
     let is_spread = named_hosts(args).any(|(address, _)| !address.is_loopback());
     named_hosts(args).try_for_each(|(address, name)| match name {
-        _ if address.is_unspecified() => Err(Usage(format!("{address} is not an address that other hosts can reach"))),
         Some(name) if is_spread && address.is_loopback() => {
             Err(Usage(format!("{name} is {address} here, which other hosts cannot reach: give its address instead")))
         }
-        _ => Ok(()),
+        _ => check_reachable(address),
     })
+}
+
+fn check_reachable(address: IpAddr) -> Result<(), Usage> {
+    match address.is_unspecified() {
+        true => Err(Usage(format!("{address} is not an address that other hosts can reach"))),
+        false => Ok(()),
+    }
 }
 
 /// The last one that was given.
@@ -191,8 +224,8 @@ fn duplicate<T: Ord>(all: impl Iterator<Item = T>) -> Option<T> {
     None
 }
 
-fn cores(args: &InitPlan) -> u16 {
-    args.cores.unwrap_or_else(levee_options::machine::default_cores)
+fn cores(given: Option<u16>) -> u16 {
+    given.unwrap_or_else(levee_options::machine::default_cores)
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! The page that says what to do with the files.
 
 use super::files::{MASTER_KEY, META_CREDENTIALS, META_USER, NODE_CREDENTIALS, NODE_USER};
-use super::plan::{Host, Plan, is_device};
+use super::plan::{Host, NodePlan, Plan, is_device};
 use super::specs::DiskSpec;
 use levee_proto::api::INTERNAL_PORT_OFFSET;
 use std::fmt::Write;
@@ -24,6 +24,7 @@ pub fn page(plan: &Plan<'_>) -> String {
     for host in hosts.iter().filter(|host| host.node.is_some_and(|node| !node.disks.is_empty())) {
         let _ = write!(page, "On {}:\n\n```\n{}```\n\n", host.name, formats(plan, host));
     }
+    page.push_str("Then check on every host whether it is ready:\n\n```\nlevee init check\n```\n\n");
     page.push_str("## 3. Meta servers, then storage daemons\n\n");
     for (what, unit) in [("meta server", "levee-metad"), ("node", "levee-stored")] {
         let names: Vec<_> = hosts.iter().filter(|h| units(h).contains(&unit)).map(|h| h.name.as_str()).collect();
@@ -54,17 +55,17 @@ const SECRETS: &str = "\n## 5. Secrets\n\n\
     Move one copy of `levee-metad.key` to a safe place outside the cluster, and delete the others here. It is the\n\
     master key: without it, no encrypted volume can be read.\n\n\
     Delete the `*.credentials` files here, and the copies that you made on the way to the hosts. Those of the meta\n\
-    servers contain the key of the cluster's certificate authority. Hosts that are added later join with a token from\n\
-    `levee node token` or `levee meta token`.\n";
+    servers contain the key of the cluster's certificate authority. For hosts that are added later, see\n\
+    `levee node add --help` and `levee meta add --help`.\n";
 
 fn installation(plan: &Plan<'_>) -> String {
     let mut text = String::from(
         "\n## 1. On every host\n\n\
-         Install the package, copy the host's files from its directory, and check whether the host is ready:\n\n\
+         Install the package, and copy the host's files from its directory:\n\n\
          ```\napt install ./levee_*.deb\ninstall -m 0644 -t /etc/levee DIRECTORY/*.toml\n",
     );
     if plan.args.insecure {
-        return text + "levee init check\n```\n\n";
+        return text + "```\n\n";
     }
     for (user, file, what) in [
         (META_USER, META_CREDENTIALS, "meta server"),
@@ -75,7 +76,7 @@ fn installation(plan: &Plan<'_>) -> String {
     }
     let (api, internal) = (plan.args.meta_port, plan.args.meta_port + INTERNAL_PORT_OFFSET);
     format!(
-        "{text}levee init check\n```\n\n\
+        "{text}```\n\n\
          The directories contain private keys: give each host only its own, over a secure channel such as scp.\n\
          Operators reach the meta servers on port {api}, and daemons reach them on port {internal}.\n\n"
     )
@@ -87,15 +88,20 @@ fn units(host: &Host<'_>) -> Vec<&'static str> {
 }
 
 fn formats(plan: &Plan<'_>, host: &Host<'_>) -> String {
-    let cores = plan.args.cores.map(|cores| format!(" --cores {cores}")).unwrap_or_default();
-    let line = |disk: &DiskSpec| match (is_device(&disk.path), plan.args.disk_size) {
+    host.node.iter().flat_map(|spec| format_commands(&plan.node(spec))).map(|command| command + "\n").collect()
+}
+
+/// One for each disk. It refuses a disk that is not blank.
+pub fn format_commands(plan: &NodePlan<'_>) -> Vec<String> {
+    let cores = plan.cores.map(|cores| format!(" --cores {cores}")).unwrap_or_default();
+    let command = |disk: &DiskSpec| match (is_device(&disk.path), plan.disk_size) {
         (false, Some(size)) => {
             let path = levee_file::quoted(&disk.path);
-            format!("levee-stored format {path} --size {}{cores} && chown levee: {path}\n", exact_size(size))
+            format!("levee-stored format {path} --size {}{cores} && chown levee: {path}", exact_size(size))
         }
-        _ => format!("levee-stored format {}{cores}\n", levee_file::quoted(&disk.path)),
+        _ => format!("levee-stored format {}{cores}", levee_file::quoted(&disk.path)),
     };
-    host.node.iter().flat_map(|node| &node.disks).map(line).collect()
+    plan.spec.disks.iter().map(command).collect()
 }
 
 /// A size as options take it, without rounding.

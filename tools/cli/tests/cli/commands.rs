@@ -7,143 +7,6 @@ use crate::support::{Ran, built, levee};
 use serde_json::{Value, json};
 use std::os::unix::net::UnixListener;
 
-/// What no command takes.
-const WRONG_USAGE: &[&[&str]] = &[
-    &[],
-    &["frobnicate"],
-    &["volume"],
-    &["volume", "create", "v"],
-    &["volume", "create", "v", "--size", "0"],
-    &["volume", "create", "v", "--size", "4097"],
-    &["volume", "create", "v", "--size", "ten"],
-    &["volume", "create", "a/b", "--size", "1G"],
-    &["volume", "create", "v", "--size", "1G", "--copies", "6"],
-    &["volume", "create", "v", "--size", "1G", "--copies", "1", "--min-copies", "2"],
-    &["volume", "attach", "v", "--timeout", "soon"],
-    &["volume", "attach", "v@"],
-    &["volume", "attach", "v@a@b"],
-    &["volume", "import", "file", "v@a"],
-    &["volume", "delete", "v@a"],
-    &["volume", "flatten", "v@a"],
-    &["volume", "verify", "v@a"],
-    &["snapshot", "list", "v@a"],
-    &["volume", "create", "v{}", "--size", "1G"],
-    &["volume", "create", "v", "--size", "1G", "--count", "3"],
-    &["volume", "create", "v", "--from", "a/b"],
-    &["volume", "import", "file"],
-    &["volume", "import", "file", "v", "--format", "vmdk"],
-    &["image", "import", "file", "v", "--size", "1"],
-    &["image", "import", "file", "v", "--copies", "1", "--min-copies", "2"],
-    &["image", "export", "v"],
-    &["volume", "create", "v", "--from", "a@b@c"],
-    &["volume", "create", "v", "--from", "a@b", "--count", "0"],
-    &["volume", "create", "v", "--from", "a@b", "--count", "65537"],
-    &["volume", "create", "v", "--from", "a@b", "--first", "2"],
-    &["volume", "create", "v{}", "--from", "a@b"],
-    &["volume", "create", "v", "--from", "a@b", "--copies", "1", "--min-copies", "2"],
-    &["volume", "delete"],
-    &["volume", "delete", "v{}"],
-    &["volume", "delete", "v", "a/b"],
-    &["volume", "resize", "v"],
-    &["volume", "resize", "v", "--size", "0"],
-    &["volume", "recover-epochs"],
-    &["volume", "recover-epochs", "v@a"],
-    &["volume", "flatten"],
-    &["snapshot"],
-    &["snapshot", "create"],
-    &["snapshot", "create", "v"],
-    &["snapshot", "create", "v@a", "v@"],
-    &["snapshot", "delete", "v"],
-    &["snapshot", "rollback", "v@a", "w@a"],
-    &["up", "--metas", "2"],
-    &["up", "--cores", "9"],
-    &["up", "--repair-after", "0"],
-    &["disk", "drain"],
-    &["disk", "fail", "node-1"],
-    &["cluster"],
-    &["cluster", "limits", "--over-provision", "0"],
-    &["cluster", "limits", "--over-provision", "many"],
-    &["cluster", "limits", "--warn", "101%"],
-    &["cluster", "limits", "--full", ""],
-    &["volume", "show", "v", "--timeout", "3s"],
-];
-
-#[test]
-fn wrong_usage_is_told_from_failure() {
-    for args in WRONG_USAGE {
-        let ran = run(args, "http://127.0.0.1:1").expect(2);
-        assert!(ran.stdout.is_empty() && !ran.stderr.is_empty(), "{args:?}");
-    }
-    let ran = run(&["volume", "create", "v", "--size", "0", "--json"], "http://127.0.0.1:1").expect(2);
-    assert_eq!(ran.json()["error"]["kind"], "usage");
-    let ran = run(&["volume", "create", "v", "--json"], "http://127.0.0.1:1").expect(2);
-    assert!(ran.json()["error"]["detail"].as_str().unwrap().contains("--size"), "{}", ran.stdout);
-    run(&["status"], "http://h/path").expect(2);
-}
-
-#[test]
-fn a_size_that_is_none_is_named() {
-    for command in ["create", "resize"] {
-        let ran = run(&["volume", command, "v", "--size", "-5G"], "http://127.0.0.1:1").expect(2);
-        assert!(ran.stderr.contains("'-5G' is not a size"), "{}", ran.stderr);
-    }
-}
-
-#[test]
-fn shells_complete_commands() {
-    for shell in ["bash", "zsh", "fish"] {
-        let script = run(&["completion", shell], "http://127.0.0.1:1").expect(0).stdout;
-        assert!(script.contains("preheat"), "{shell}");
-    }
-}
-
-#[test]
-fn every_command_has_help_with_examples() {
-    let commands: [&[&str]; 37] = [
-        &[],
-        &["up"],
-        &["down"],
-        &["status"],
-        &["top"],
-        &["volume", "create"],
-        &["volume", "list"],
-        &["volume", "show"],
-        &["volume", "delete"],
-        &["volume", "attach"],
-        &["volume", "detach"],
-        &["volume", "import"],
-        &["volume", "export"],
-        &["volume", "verify"],
-        &["volume", "resize"],
-        &["volume", "flatten"],
-        &["volume", "recover-epochs"],
-        &["snapshot", "create"],
-        &["snapshot", "list"],
-        &["snapshot", "diff"],
-        &["snapshot", "delete"],
-        &["snapshot", "rollback"],
-        &["image", "import"],
-        &["image", "export"],
-        &["image", "list"],
-        &["image", "delete"],
-        &["backup", "preheat"],
-        &["completion"],
-        &["node", "list"],
-        &["disk", "list"],
-        &["disk", "drain"],
-        &["disk", "undrain"],
-        &["disk", "fail"],
-        &["cluster", "limits"],
-        &["doctor"],
-        &["qemu"],
-        &["--json", "status"],
-    ];
-    for command in commands {
-        let help = run(&[command, &["--help"]].concat(), "http://127.0.0.1:1").expect(0).stdout;
-        assert!(help.contains("Example") && help.contains("levee"), "{command:?}: {help}");
-    }
-}
-
 #[test]
 fn a_server_that_does_not_run_is_named() {
     let url = dead_url();
@@ -161,7 +24,7 @@ fn a_server_that_does_not_run_is_named() {
 
 #[test]
 fn the_cluster_is_found() {
-    let server = Server::start([("GET /v1/volumes?limit=1000&images=true", ok(json!({"items": []})))]);
+    let server = Server::start([("GET /v1/volumes?limit=1000&images=true&space=true", ok(json!({"items": []})))]);
     // By the environment.
     let folder = tempfile::tempdir().unwrap();
     let list =
@@ -194,8 +57,11 @@ fn lists_follow_their_pages() {
     let mut second = volume(Value::Null);
     second["name"] = "vm2".into();
     let server = Server::start([
-        ("GET /v1/volumes?limit=1000&images=true", ok(json!({"items": [volume(Value::Null)], "next": "vm1 &"}))),
-        ("GET /v1/volumes?limit=1000&images=true&after=vm1%20%26", ok(json!({"items": [second]}))),
+        (
+            "GET /v1/volumes?limit=1000&images=true&space=true",
+            ok(json!({"items": [volume(Value::Null)], "next": "vm1 &"})),
+        ),
+        ("GET /v1/volumes?limit=1000&images=true&space=true&after=vm1%20%26", ok(json!({"items": [second]}))),
     ]);
     let names = server.run(&["volume", "list", "--json"]).expect(0).json();
     assert_eq!((&names[0]["name"], &names[1]["name"]), (&json!("vm1"), &json!("vm2")));
@@ -205,11 +71,23 @@ fn lists_follow_their_pages() {
 }
 
 #[test]
+fn meta_servers_that_cannot_measure_still_list_volumes() {
+    let mut old = volume(Value::Null);
+    old["chunks"] = 4.into();
+    let server = Server::start([
+        ("GET /v1/volumes?limit=1000&images=true&space=true", problem(400, "invalid", "unknown parameter")),
+        ("GET /v1/volumes?limit=1000&images=true", ok(json!({"items": [old]}))),
+    ]);
+    let text = server.run(&["volume", "list"]).expect(0).stdout;
+    assert!(text.contains("unknown"), "{text}");
+}
+
+#[test]
 fn a_list_without_end_is_given_up() {
     let page = || ok(json!({"items": [], "next": "x"}));
     let server = Server::start([
-        ("GET /v1/volumes?limit=1000&images=true", page()),
-        ("GET /v1/volumes?limit=1000&images=true&after=x", page()),
+        ("GET /v1/volumes?limit=1000&images=true&space=true", page()),
+        ("GET /v1/volumes?limit=1000&images=true&space=true&after=x", page()),
     ]);
     server.run(&["volume", "list"]).expect(1);
 }

@@ -95,6 +95,7 @@ fn every_host_gets_its_files() {
     ] {
         assert!(steps.contains(part), "{part} is not in {steps}");
     }
+    assert!(steps.find("levee init check") > steps.rfind("levee-stored format"), "the check needs formatted disks");
 }
 
 #[test]

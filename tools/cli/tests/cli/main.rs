@@ -1,6 +1,7 @@
 //! Tests of `levee` without real daemons.
 
 mod commands;
+mod hosts;
 mod images;
 mod init;
 mod login;
@@ -9,4 +10,5 @@ mod release;
 mod repair;
 mod support;
 mod up;
+mod usage;
 mod versions;

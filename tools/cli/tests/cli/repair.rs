@@ -55,6 +55,7 @@ impl Seen {
             ("GET /v1/nodes?limit=1000", ok(json!({"items": self.nodes}))),
             ("GET /v1/disks?limit=1000", ok(json!({"items": self.disks}))),
             ("GET /v1/volumes?limit=1000&images=true", ok(json!({"items": self.volumes}))),
+            ("GET /v1/volumes?limit=1000&images=true&space=true", ok(json!({"items": self.volumes}))),
             ("GET /v1/volumes/vm1", ok(self.volumes[0].clone())),
             ("GET /v1/capacity", ok(self.capacity.clone())),
             ("GET /v1/replication-groups?limit=1000", ok(json!({ "items": [] }))),

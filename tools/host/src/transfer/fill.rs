@@ -1,13 +1,12 @@
 //! From a file into a volume.
 
-use crate::limits::{TRANSFER_GRAIN, TRANSFER_PIECE, TRANSFER_QUEUE, TRANSFER_TICK};
-use crate::progress::Update;
+use crate::limits::{TRANSFER_PIECE, TRANSFER_QUEUE, TRANSFER_TICK};
+use crate::progress::{Progress, Update};
 use crate::transfer::device::{Device, Socket};
 use crate::transfer::{Job, Moved};
 use anyhow::ensure;
 use levee_image::{Checksum, Image, data_runs};
 use levee_proto::BLOCK_SIZE;
-use levee_proto::units::show_size;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TryRecvError, sync_channel};
 
 /// Bytes of the disk that are not all zero: whole blocks, at most [`TRANSFER_PIECE`].
@@ -22,21 +21,22 @@ pub fn fill(image: Image, socket: &Socket, fresh: bool, job: &Job) -> anyhow::Re
     let mut device = Device::new(socket, job)?;
     let size = device.capacity();
     let needed = image.size();
-    ensure!(needed <= size, "the image's disk of {} does not fit a volume of {}", show_size(needed), show_size(size));
-    let (sender, pieces) = sync_channel(TRANSFER_QUEUE);
-    let (checksum, data) = std::thread::scope(|scope| {
-        let reader = scope.spawn(move || read_pieces(image, &sender, size));
-        let written = write_pieces(&mut device, pieces, fresh, job);
-        let read = reader.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        // Where reading failed, writing has come to an early end.
-        written.and_then(|data| Ok((read?, data)))
-    })?;
+    ensure!(needed <= size, "the image's disk of {needed} bytes does not fit a volume of {size} bytes");
+    let ((sender, pieces), progress) = (sync_channel(TRANSFER_QUEUE), job.progress.clone());
+    // Not joined if writing fails or is cancelled: it may be blocked on a pipe or a server.
+    let reader = std::thread::Builder::new().spawn(move || read_pieces(image, &sender, size, &progress))?;
+    let (end, data) = write_pieces(&mut device, pieces, fresh)?;
+    let checksum = reader.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+    if !fresh {
+        device.zero(end, size)?;
+    }
+    job.progress.report(Update::Position(size));
     device.finish()?;
     Ok(Moved { size, data, checksum })
 }
 
 /// Reads the image from start to end. The checksum of a volume of `size` bytes that holds it.
-fn read_pieces(mut image: Image, pieces: &SyncSender<Piece>, size: u64) -> anyhow::Result<u32> {
+fn read_pieces(mut image: Image, pieces: &SyncSender<Piece>, size: u64, progress: &Progress) -> anyhow::Result<u32> {
     const BLOCK: u64 = BLOCK_SIZE as u64;
     const PIECE: u64 = TRANSFER_PIECE as u64;
     let mut checksum = Checksum::default();
@@ -49,21 +49,23 @@ fn read_pieces(mut image: Image, pieces: &SyncSender<Piece>, size: u64) -> anyho
         let mut bytes = vec![0; len.next_multiple_of(BLOCK_SIZE)];
         image.read(start, &mut bytes[..len])?;
         checksum.add(start, &bytes);
-        for run in data_runs(&bytes, TRANSFER_GRAIN) {
+        for run in data_runs(&bytes, BLOCK_SIZE) {
             let piece = Piece { offset: start + run.start as u64, bytes: bytes[run].to_vec() };
             if pieces.send(piece).is_err() {
                 // The other side has failed, and tells why.
                 return Ok(0);
             }
         }
+        // Reported here, because long runs of zeros never reach the writer.
+        progress.report(Update::Position(end));
         at = end;
     }
+    image.finish()?;
     Ok(checksum.finish(size))
 }
 
-/// Writes pieces until there are no more. How many bytes they had.
-fn write_pieces(device: &mut Device, pieces: Receiver<Piece>, fresh: bool, job: &Job) -> anyhow::Result<u64> {
-    let size = device.capacity();
+/// Writes pieces until there are no more. Returns the end of the last one, and how many bytes they had.
+fn write_pieces(device: &mut Device, pieces: Receiver<Piece>, fresh: bool) -> anyhow::Result<(u64, u64)> {
     let (mut done, mut data) = (0, 0);
     loop {
         match next_piece(device, &pieces) {
@@ -74,17 +76,11 @@ fn write_pieces(device: &mut Device, pieces: Receiver<Piece>, fresh: bool, job: 
                 device.write(offset, &bytes)?;
                 done = offset + bytes.len() as u64;
                 data += bytes.len() as u64;
-                job.progress.report(Update::Position(done));
             }
             Err(TryRecvError::Empty) => drop(device.turn()?),
-            Err(TryRecvError::Disconnected) => break,
+            Err(TryRecvError::Disconnected) => return Ok((done, data)),
         }
     }
-    if !fresh {
-        device.zero(done, size)?;
-    }
-    job.progress.report(Update::Position(size));
-    Ok(data)
 }
 
 /// Waits for the file only while the volume has nothing to do.

@@ -73,7 +73,7 @@ impl Job {
 pub struct Moved {
     /// Bytes of the disk.
     pub size: u64,
-    /// Bytes that were not zero, by the pieces that are looked at.
+    /// Bytes in blocks of 4 KiB that were not zero.
     pub data: u64,
     /// CRC-32C of the whole disk.
     pub checksum: u32,

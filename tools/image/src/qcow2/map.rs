@@ -28,6 +28,11 @@ impl Map {
         self.read
     }
 
+    /// Starts the count again, for another pass over the disk.
+    pub fn rewind(&mut self) {
+        (self.table, self.read) = (None, 0);
+    }
+
     /// Where the disk's byte at `offset` is, and up to which offset that holds for those that follow.
     pub fn find(&mut self, file: &ReadFile, header: &Header, offset: u64) -> Result<(Place, u64)> {
         let span = header.l2_span();

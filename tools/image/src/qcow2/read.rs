@@ -11,11 +11,11 @@ use super::header::{Backing, Header};
 use super::map::Map;
 use crate::error::Result;
 use crate::file::ReadFile;
-use crate::limits::{FREE_EXPANSION, MAX_EXPANSION};
 
 /// The disk in a backing file.
 pub(crate) trait BackingDisk: Send + Sync {
     fn size(&self) -> u64;
+    fn check(&mut self) -> Result<()>;
     fn next_data(&mut self, from: u64) -> Result<Option<u64>>;
     fn read(&mut self, offset: u64, into: &mut [u8]) -> Result<()>;
 }
@@ -56,6 +56,30 @@ impl Qcow2Image {
 
     pub fn size(&self) -> u64 {
         self.header.size
+    }
+
+    /// Walks the tables, and fails if they refer to data beyond the file's end.
+    pub fn check(&mut self) -> Result<()> {
+        let (mut at, mut last) = (0, None::<Packed>);
+        while at < self.header.size {
+            let (place, end) = self.find(at)?;
+            match place {
+                Place::At(start) => self.file.require(start, end.min(self.header.size) - at, "a cluster")?,
+                Place::Compressed(packed) if last.is_none_or(|last| last.offset < packed.offset) => last = Some(packed),
+                _ => {}
+            }
+            at = end;
+        }
+        // Only unpacking tells where a compressed cluster ends.
+        if let Some(packed) = last
+            && let Err(error) = self.unpacked(packed).map(drop)
+        {
+            self.file.require(packed.offset, packed.len, "a compressed cluster")?;
+            return Err(error);
+        }
+        self.map.rewind();
+        (self.unpacked, self.used, self.expanded, self.packed) = (None, 0, 0, 0);
+        self.backing.as_mut().map_or(Ok(()), |backing| backing.check())
     }
 
     pub fn next_data(&mut self, from: u64) -> Result<Option<u64>> {
@@ -166,14 +190,7 @@ impl Qcow2Image {
     fn check_expansion(&mut self, packed: u64, unpacked: u64) -> Result<()> {
         self.packed += packed;
         self.expanded += unpacked;
-        let most = self.packed.saturating_mul(MAX_EXPANSION).max(FREE_EXPANSION);
-        if self.expanded <= most || self.any_expansion {
-            return Ok(());
-        }
-        self.file.refused(format!(
-            "it unpacks to more than {MAX_EXPANSION} times its size, which no ordinary disk does: --allow-expansion \
-             imports it anyway"
-        ))
+        if self.any_expansion { Ok(()) } else { self.file.check_expansion(self.packed, self.expanded) }
     }
 
     /// Counts bytes of the file that are used, tables included.

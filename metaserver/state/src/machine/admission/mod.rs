@@ -118,10 +118,9 @@ impl State {
             Importing => match self.explain_blocking_import(id) {
                 Some((why, advice)) => format!("{why}; {advice}"),
                 None => format!(
-                    "volume '{name}' is incomplete: an import by {} has not finished. If that command is gone, import \
-                     again, or run {}",
+                    "volume '{name}' is incomplete: an import by {} has not finished. If that command is gone, {}",
                     self.tables.jobs[&id].by,
-                    volume.how_to_delete()
+                    volume.remedy_for_import()
                 ),
             },
             InJob => format!("volume '{name}' is in use by {}: wait until that has finished", self.tables.jobs[&id].by),

@@ -106,7 +106,10 @@ pub async fn make(
         written.abandon().await;
         return Err(error);
     }
-    let backup = written.commit().await?;
+    let bar = out.spinner(format!("completing the backup of {name}"));
+    let backup = written.commit().await;
+    bar.finish_and_clear();
+    let backup = backup?;
     if let Err(error) = meta.record_backup(&snapshot).await {
         out.note(&format!("levee: backup {} is complete, but the cluster does not show it: {error}", backup.name));
     }

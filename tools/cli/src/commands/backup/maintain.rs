@@ -1,9 +1,9 @@
 //! `levee backup verify`, `delete` and `clean`.
 
 use crate::errors::Found;
-use crate::output::Output;
+use crate::output::{Output, local};
 use anyhow::Context;
-use levee_backup::{CleanOptions, Cleaned, Finding, Inventory, Repository, Unreadable};
+use levee_backup::{CleanOptions, Cleaned, Finding, Inventory, Locked, Repository, Unreadable};
 use levee_proto::api::SnapshotName;
 use levee_proto::meta_backup;
 use levee_proto::units::{counted, show_size, show_time};
@@ -108,7 +108,16 @@ fn lines(findings: &[Finding]) -> String {
     findings.iter().take(MAX_SHOWN).map(line).chain(more).collect::<Vec<_>>().join("\n")
 }
 
+fn explain_lock(error: anyhow::Error) -> anyhow::Error {
+    let Some(Locked { until_ms, .. }) = error.downcast_ref() else { return error };
+    let how = until_ms.map_or("with a legal hold".into(), |ms| format!("until {}", local(ms)));
+    anyhow::anyhow!("nothing was deleted: {error} {how}")
+}
+
 pub async fn delete(repository: &Repository, names: &[SnapshotName], out: &Output) -> anyhow::Result<()> {
+    for name in names {
+        repository.check_deletable(&name.to_string()).await.map_err(explain_lock)?;
+    }
     let loss = names.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     out.confirm(async { Ok(format!("This deletes the backups {loss}")) }).await?;
     let mut deleted = vec![];
@@ -144,30 +153,44 @@ pub async fn clean(repository: &Repository, options: CleanOptions, out: &Output)
     let bar = out.spinner("looking for unreferenced data");
     let cleaned = repository.clean(options).await;
     bar.finish_and_clear();
-    let Cleaned { deleted, marked, skipped } = cleaned.map_err(advise_if_full)?;
+    let cleaned = cleaned.map_err(advise_if_full)?;
+    let Cleaned { deleted, marked, locked, refused, keeps_versions, skipped } = cleaned;
     let document = json!({
         "objects": deleted.objects,
         "bytes": deleted.bytes,
         "marked_objects": marked.objects,
         "marked_bytes": marked.bytes,
+        "locked_objects": locked.objects,
+        "locked_bytes": locked.bytes,
+        "refused_objects": refused.objects,
+        "keeps_versions": keeps_versions,
         "skipped": skipped,
     });
-    out.result(&document, || {
-        let freed = format!("{} freed; objects deleted: {}.", show_size(deleted.bytes), deleted.objects);
+    out.result(&document, || describe_cleaned(&cleaned, options))?;
+    let objects = counted(refused.objects, "object", "objects");
+    let refusal = format!("the store refuses to delete {objects}: check its permissions and policies");
+    if refused.objects == 0 { Ok(()) } else { Err(Found(refusal).into()) }
+}
+
+fn describe_cleaned(cleaned: &Cleaned, options: CleanOptions) -> String {
+    let Cleaned { deleted, marked, locked, keeps_versions, skipped, .. } = *cleaned;
+    if skipped {
+        return "Nothing was deleted: the repository lists no backups. If that is right, add --allow-empty.".into();
+    }
+    let (size, count) = (show_size(deleted.bytes), deleted.objects);
+    let mut lines = vec![match keeps_versions && count > 0 {
+        true => format!("{size} are freed when the bucket's lifecycle rule expires them; objects deleted: {count}."),
+        false => format!("{size} freed; objects deleted: {count}."),
+    }];
+    if marked.objects > 0 {
         let (size, grace) = (show_size(marked.bytes), show_time(options.grace.as_secs()));
-        match (skipped, marked.objects) {
-            (true, _) => {
-                "Nothing was deleted: the repository lists no backups. If that is right, add --allow-empty.".into()
-            }
-            (false, 0) => freed,
-            (false, _) if options.grace.is_zero() => {
-                format!("{freed}\n{size} are marked: run this again to free them.")
-            }
-            (false, _) => {
-                format!(
-                    "{freed}\n{size} are marked: a run {grace} after the marking frees them; --grace shortens that."
-                )
-            }
-        }
-    })
+        lines.push(match options.grace.is_zero() {
+            true => format!("{size} are marked: run this again to free them."),
+            false => format!("{size} are marked: a run {grace} after the marking frees them; --grace shortens that."),
+        });
+    }
+    if locked.objects > 0 {
+        lines.push(format!("{} are under Object Lock: a run after its end deletes them.", show_size(locked.bytes)));
+    }
+    lines.join("\n")
 }

@@ -1,9 +1,11 @@
 //! `levee backup`: snapshots in a repository, and volumes made of them.
 
 mod create;
+mod export;
 pub mod facilities;
 mod maintain;
 mod open;
+mod overwrite;
 mod plan;
 mod restore;
 mod retention;
@@ -21,7 +23,7 @@ use crate::table::Columns;
 use create::{Options, Shown, describe, make};
 use levee_backup::{CleanOptions, Inventory, Key, Repository};
 use levee_proto::api::{IMAGE_SNAPSHOT, Scope, SnapshotName};
-use levee_proto::units::show_size;
+use levee_proto::units::{counted, show_size};
 use maintain::{clean, delete, report_unreadable, verify};
 use serde_json::json;
 
@@ -53,6 +55,12 @@ pub async fn run(command: &Command, global: &cli::Global, out: &Output) -> anyho
         Command::Restore(args) if args.all => {
             site::restore_all(&connect()?, &open(&args.repository).await?, args, out).await
         }
+        Command::Restore(args) if args.overwrite => {
+            overwrite::overwrite(&connect()?, &open(&args.repository).await?, args, out).await
+        }
+        Command::Export { name, target, repository } => {
+            export::export(repository, &scope.full_name(&name.to_string()), target, out).await
+        }
         Command::Restore(args) => restore::restore(&connect()?, &open(&args.repository).await?, args, out).await,
         Command::Verify { names, repository } => verify(&open(repository).await?, &full(names), out).await,
         Command::Delete { names, repository } => delete(&open(repository).await?, &full(names), out).await,
@@ -74,14 +82,21 @@ async fn init(location: &str, key_file: &cli::KeyFile, out: &Output) -> anyhow::
     {
         let _ = std::fs::remove_file(path);
     }
-    created?;
-    out.result(&json!({ "repository": location }), || {
+    // The repository exists, whatever this request finds.
+    let retention = created?.initial_retention().await.ok().flatten().map(|period| period.as_secs());
+    out.result(&json!({ "repository": location, "object_lock_seconds": retention }), || {
+        let hours = retention.map(|seconds| (seconds + 1800) / 3600);
+        let lock = hours.map(|hours| format!("\nObject Lock protects each backup for {}.", show_period(hours)));
         let location = levee_file::quoted(location);
         let key = path.map(|path| format!(" --key-file {}", levee_file::quoted(path))).unwrap_or_default();
         format!(
             "The repository is created; `levee backup create VOLUME@SNAPSHOT --repository {location}{key}` uses it."
-        )
+        ) + &lock.unwrap_or_default()
     })
+}
+
+fn show_period(hours: u64) -> String {
+    if hours.is_multiple_of(24) { counted(hours / 24, "day", "days") } else { counted(hours, "hour", "hours") }
 }
 
 async fn list(repository: &Repository, scope: Scope<'_>, how: &cli::Listing, out: &Output) -> anyhow::Result<()> {

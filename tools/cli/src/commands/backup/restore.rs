@@ -3,27 +3,29 @@
 use super::create::QUEUE;
 use super::plan::{Plan, volume_type};
 use super::settings::{Settings, is_missing_project};
-use crate::cli::{Place, Preheat, Restore};
+use crate::cli::{Preheat, Restore};
 use crate::commands::image;
-use crate::commands::transfer::is_fresh;
 use crate::commands::volume::family;
-use crate::errors::{Found, Usage};
+use crate::errors::{Found, Usage, kind};
 use crate::output::Output;
 use anyhow::{Context, ensure};
 use levee_api_client::{ClientError, MetaClient, wait_for};
-use levee_backup::{Backup, BegunRestore, OnDamage, Repository};
+use levee_backup::{BLOCK, Backup, BegunRestore, OnDamage, Piece, Repository};
+use levee_host::job::is_disposable;
 use levee_host::progress::Update;
 use levee_host::settings::{DEFAULT_COPIES, min_copies_for};
 use levee_host::signals::Signals;
 use levee_host::temporary_attach::Borrow;
-use levee_host::transfer;
+use levee_host::transfer::{self, Device, Job, Socket};
+use levee_image::data_runs;
 use levee_proto::api::*;
 use levee_proto::units::show_size;
 use serde_json::json;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tokio::sync::mpsc::channel;
+use tokio::sync::mpsc::error::TryRecvError;
+use tokio::sync::mpsc::{Receiver, channel};
 
 /// How long the snapshot of an image takes at most: nothing is written to it.
 const SEAL_PATIENCE: Duration = Duration::from_secs(60);
@@ -59,7 +61,12 @@ pub async fn restore(meta: &MetaClient, repository: &Repository, args: &Restore,
         out.note(&format!("levee: project {project} is created with the settings in the backup"));
     }
     let plan = Plan::new(meta, args, (&backup.name, &settings), names, out).await?;
-    let restored = carry_out(meta, repository, &backup, plan, args, out).await?;
+    let restored = carry_out(meta, repository, &backup, plan, args, out).await.map_err(|error| {
+        match args.count.is_none() && kind(&error) == "exists" {
+            true => error.context(format!("{} is not restored (--overwrite restores into a volume)", backup.name)),
+            false => error,
+        }
+    })?;
     if is_new_project {
         let applied = settings.project.apply(meta, project, out).await;
         applied.with_context(|| format!("{volume} is restored, but not the settings of its project"))?;
@@ -69,12 +76,17 @@ pub async fn restore(meta: &MetaClient, repository: &Repository, args: &Restore,
         Restored::Fully(info, missing) => {
             out.result(&json!({ "backup": backup.name, "volume": info, "missing": missing }), || {
                 let done = format!("Volume {volume} of {} is restored from {}", show_size(info.size), backup.name);
-                let ranges: String = missing.iter().map(|it| format!("\n{} {}", it.offset, it.length)).collect();
-                if missing.is_empty() { done + "." } else { format!("{done}, except for (offset, length):{ranges}") }
+                except_for(done, missing)
             })?;
         }
     }
     restored.check_complete().map_err(Found::after_document)
+}
+
+/// Completes a sentence with the ranges that are lost.
+pub fn except_for(done: String, missing: &[ByteRange]) -> String {
+    let ranges: String = missing.iter().map(|it| format!("\n{} {}", it.offset, it.length)).collect();
+    if missing.is_empty() { done + "." } else { format!("{done}, except for (offset, length):{ranges}") }
 }
 
 pub async fn carry_out(
@@ -101,8 +113,7 @@ pub async fn carry_out(
         let request = CreateVolume { name: name.clone(), size, copies, min_copies, class, options };
         let mut volume = meta.create_volume(&request).await?;
         volume = set_identity(meta, &name, identity, out).await.unwrap_or(volume);
-        let on_damage = if args.partial { OnDamage::Skip } else { OnDamage::Fail };
-        let missing = match fill(meta, repository, (backup, on_damage), &volume, &args.place, out).await {
+        let missing = match fill(meta, repository, backup, &volume, args, out).await {
             Ok(missing) => missing,
             Err(e) => {
                 let left =
@@ -134,9 +145,8 @@ async fn set_identity(
 
 /// Deletes the volume of a failed restore. A user who gave up waiting may have reused the name or the volume.
 async fn discard(meta: &MetaClient, created: &VolumeInfo) -> Result<(), ClientError> {
-    let is_unfinished = |now: &VolumeInfo| is_fresh(now) || now.job.as_ref().is_some_and(|j| j.kind == JobKind::Import);
     match meta.volume(&created.name).await {
-        Ok(now) if now.id == created.id && is_unfinished(&now) => meta.discard_volume(&created.name).await,
+        Ok(now) if is_disposable(created, &now) => meta.discard_volume(&created.name).await,
         Err(error) if !error.is(ProblemKind::NotFound) => Err(error),
         _ => Ok(()),
     }
@@ -272,29 +282,35 @@ pub async fn seal(meta: &MetaClient, repository: &Repository, backup: &Backup, n
 }
 
 /// Returns the ranges that were skipped.
-async fn fill(
+pub async fn fill(
     meta: &MetaClient,
     repository: &Repository,
-    (backup, on_damage): (&Backup, OnDamage),
+    backup: &Backup,
     volume: &VolumeInfo,
-    place: &Place,
+    args: &Restore,
     out: &Output,
 ) -> anyhow::Result<Vec<ByteRange>> {
     let mut signals = Signals::install()?;
     let job = out.job(format!("restoring {}", volume.name));
-    let borrow = Borrow::new(meta, &volume.name, JobKind::Import, place.into());
+    let borrow = Borrow::to_overwrite(meta, volume, (&args.place).into());
+    let (on_damage, overwrite) = (if args.partial { OnDamage::Skip } else { OnDamage::Fail }, args.overwrite);
     let (sender, pieces) = channel(QUEUE);
     let is_whole = Arc::new(AtomicBool::new(false));
     let (inner, known) = (job.clone(), is_whole.clone());
     let written = borrow.run(&mut signals, &job, move |borrowed| {
-        transfer::write_pieces(&borrowed.socket, pieces, &inner)?;
-        ensure!(known.load(Ordering::Acquire), "not all of the backup could be read");
-        Ok(())
+        let check = || known.load(Ordering::Acquire).then_some(()).context("not all of the backup could be read");
+        match overwrite {
+            true => replace(&borrowed.socket, pieces, check, &inner),
+            false => transfer::write_pieces(&borrowed.socket, pieces, &inner).and_then(|()| check()),
+        }
     });
     let read = async {
         // Writing ends only when it is known whether everything was read.
         let last = sender.clone();
-        let read = repository.read_backup(backup, on_damage, sender).await;
+        let read = match overwrite {
+            true => repository.read_in_order(backup, on_damage, sender).await,
+            false => repository.read_backup(backup, on_damage, sender).await,
+        };
         is_whole.store(read.is_ok(), Ordering::Release);
         drop(last);
         read
@@ -303,4 +319,35 @@ async fn fill(
     job.progress.report(Update::Done);
     let missing = read?;
     written.map(|()| missing.into_iter().map(ByteRange::from).collect())
+}
+
+/// Writes ascending pieces, and zeros everywhere else. `check_whole` fails if the pieces have ended early.
+fn replace(
+    socket: &Socket,
+    mut pieces: Receiver<Piece>,
+    check_whole: impl Fn() -> anyhow::Result<()>,
+    job: &Job,
+) -> anyhow::Result<()> {
+    let (mut device, mut done) = (Device::new(socket, job)?, 0);
+    let size = device.capacity();
+    job.begin(size);
+    loop {
+        let next =
+            if device.is_idle() { pieces.blocking_recv().ok_or(TryRecvError::Disconnected) } else { pieces.try_recv() };
+        match next {
+            Ok(Piece { offset, bytes }) => {
+                for run in data_runs(&bytes, BLOCK) {
+                    device.zero(done, offset + run.start as u64)?;
+                    done = offset + run.end as u64;
+                    device.write(offset + run.start as u64, &bytes[run])?;
+                }
+                job.progress.report(Update::Position(done));
+            }
+            Err(TryRecvError::Empty) => drop(device.turn()?),
+            Err(TryRecvError::Disconnected) => break,
+        }
+    }
+    check_whole()?;
+    device.zero(done, size)?;
+    device.finish()
 }

@@ -1,7 +1,7 @@
 //! Deletes the backups and snapshots that `levee backup run` no longer needs.
 
 use levee_api_client::MetaClient;
-use levee_backup::{Backup, Owner, Repository, Retention};
+use levee_backup::{Backup, Locked, Owner, Repository, Retention};
 use levee_host::leftovers::detach_leftover;
 use levee_proto::api::*;
 use std::collections::BTreeMap;
@@ -44,7 +44,11 @@ pub async fn prune_backups(
     for old in
         repository.expired(newest, &Retention { owner, adopts: &adopts, choose: &|times| keep.choose(times) }).await?
     {
-        repository.delete(&old.name).await?;
+        match repository.delete(&old.name).await {
+            // A later run deletes it.
+            Err(error) if error.is::<Locked>() => {}
+            deleted => deleted?,
+        }
     }
     Ok(())
 }

@@ -130,7 +130,7 @@ async fn restore_one(
 fn lacks_settings(found: &VolumeInfo, is_image: bool) -> anyhow::Result<bool> {
     let (volume, missing) = (&found.name, found.labels.get(UNFINISHED_LABEL).map(String::as_str));
     anyhow::ensure!(
-        missing != Some(LACKS_DATA) && found.job.as_ref().is_none_or(|job| job.kind != JobKind::Import),
+        missing != Some(LACKS_DATA) && found.unfinished_import().is_none(),
         "volume {volume} is not completely written: unless that is under way, delete it and try again"
     );
     anyhow::ensure!(

@@ -6,7 +6,7 @@ use levee_services::libvirt_xml::escape;
 /// Each virtio device needs a PCIe port, and none can be added to a running guest. libvirt would leave only one free.
 const PORTS: usize = 8;
 
-/// A domain with one disk and a serial console.
+/// A domain with one disk, a serial console, and a channel for the guest agent.
 pub fn domain(name: &str, args: &Qemu, kvm: bool, disk: &str) -> String {
     let (kind, cpu) = if kvm { ("kvm", "\n  <cpu mode='host-model'/>") } else { ("qemu", "") };
     let (name, kib, cpus) = (escape(name), args.memory >> 10, args.cpus);
@@ -37,6 +37,7 @@ pub fn domain(name: &str, args: &Qemu, kvm: bool, disk: &str) -> String {
   <devices>
     {devices}
     <serial type='pty'/>
+    <channel type='unix'><target type='virtio' name='org.qemu.guest_agent.0'/></channel>
   </devices>
 </domain>"
     )

@@ -12,13 +12,12 @@ use anyhow::Context;
 use iscsi::ScsiDisk;
 use levee_api_client::MetaClient;
 use levee_file::quoted;
-use levee_host::attachment;
+use levee_host::{attachment, nodes};
 use levee_proto::api::{ServeState, VolumeInfo};
 use levee_services::libvirt_xml;
 use serde_json::json;
 use std::ffi::OsString;
 use std::os::fd::AsFd;
-use std::os::unix::fs::FileTypeExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
@@ -43,7 +42,7 @@ pub async fn qemu(args: &Qemu, meta: &MetaClient, out: &Output) -> anyhow::Resul
             (json!({ "volume": args.volume, "node": node, "socket": socket }), Disk::Socket(socket))
         }
     };
-    if let Some(xml) = libvirt_xml(args, &volume.name, &disk).await {
+    if let Some(xml) = libvirt_xml(args, &volume.name, &disk, out).await {
         report["xml"] = json!(xml);
         return out.result(&report, || xml.clone());
     }
@@ -51,7 +50,7 @@ pub async fn qemu(args: &Qemu, meta: &MetaClient, out: &Output) -> anyhow::Resul
         Disk::Socket(socket) => socket_options(args, socket, probe::version(&args.qemu)),
         Disk::Scsi(disk) => disk.options(args)?,
     };
-    let command = command_line(args, options, probe::kvm_is_usable(&args.qemu).await);
+    let command = command_line(args, options, uses_kvm(args, out).await);
     let words: Vec<String> = command.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     report["command"] = json!(words);
     if !args.run || out.json {
@@ -78,15 +77,14 @@ fn served_here(volume: &VolumeInfo) -> anyhow::Result<(&str, &str)> {
         "volume '{name}' is used over iSCSI: give --initiator"
     );
     let Some(attachment) = attachment::user(volume).filter(|user| user.temporary.is_none() || volume.read_only) else {
-        anyhow::bail!("volume '{name}' is not attached: `levee volume attach {name} --node NODE` serves it");
+        anyhow::bail!("volume '{name}' is not attached: `levee volume attach {name}` serves it");
     };
     let node = attachment.node_name.as_str();
     let report = attachment.report.as_ref().filter(|report| report.state == ServeState::Serving);
     let Some(socket) = report.and_then(|report| report.socket.as_deref()) else {
         anyhow::bail!("volume '{name}' is not served yet by {node}: `levee volume show {name}` shows why");
     };
-    let is_socket = std::fs::metadata(socket).is_ok_and(|meta| meta.file_type().is_socket());
-    if !is_socket {
+    if !nodes::has_socket(Path::new(socket))? {
         anyhow::bail!(
             "volume '{name}' is served by {node}, but its socket {socket} is not on this machine: run this on \
              {node}, or `levee volume detach {name}` and attach it to a node that runs here"
@@ -95,12 +93,20 @@ fn served_here(volume: &VolumeInfo) -> anyhow::Result<(&str, &str)> {
     Ok((node, socket))
 }
 
+async fn uses_kvm(args: &Qemu, out: &Output) -> bool {
+    let probed = probe::kvm(&args.qemu).await;
+    if let Err(why) = &probed {
+        out.note(&format!("levee: note: the guest is emulated without KVM, which is slow: {why}"));
+    }
+    probed.is_ok()
+}
+
 fn queues(args: &Qemu) -> u16 {
     args.queues.unwrap_or(args.cpus.min(MOST_DEFAULT_QUEUES))
 }
 
 /// `None` if a command line is wanted.
-async fn libvirt_xml(args: &Qemu, name: &str, disk: &Disk<'_>) -> Option<String> {
+async fn libvirt_xml(args: &Qemu, name: &str, disk: &Disk<'_>, out: &Output) -> Option<String> {
     let element = |device: &str| match disk {
         Disk::Socket(socket) => libvirt_xml::disk(socket, device, queues(args)),
         Disk::Scsi(disk) => disk.libvirt_disk(name, device),
@@ -112,7 +118,7 @@ async fn libvirt_xml(args: &Qemu, name: &str, disk: &Disk<'_>) -> Option<String>
         Disk::Socket(_) => element("vda"),
         Disk::Scsi(_) => element("sda") + "\n<controller type='scsi' model='virtio-scsi'/>",
     };
-    Some(libvirt::domain(name, args, probe::kvm_is_usable(&args.qemu).await, &devices))
+    Some(libvirt::domain(name, args, uses_kvm(args, out).await, &devices))
 }
 
 fn socket_options(args: &Qemu, socket: &str, version: Option<(u32, u32)>) -> Vec<String> {

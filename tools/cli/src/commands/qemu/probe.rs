@@ -1,7 +1,7 @@
 //! What the QEMU on this machine can do.
 
 use crate::limits::PROBE_TIMEOUT;
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -14,11 +14,16 @@ const BOOTED: i32 = 33;
 /// Where a boot sector says that it is one.
 const SIGNATURE_AT: usize = 510;
 
-/// Whether guests run under KVM here. That the device can be opened does not say so, nor that QEMU sets a machine up:
-/// under another hypervisor a processor may start and never get anywhere. So something is booted.
-pub async fn kvm_is_usable(program: &Path) -> bool {
-    let opens = std::fs::OpenOptions::new().read(true).write(true).open("/dev/kvm").is_ok();
-    opens && boots(program, "kvm", "host").await
+/// Why guests do not run under KVM here, if they do not. That the device can be opened is not enough, nor that QEMU
+/// sets a machine up: under another hypervisor a processor may start and never get anywhere. So something is booted.
+pub async fn kvm(program: &Path) -> Result<(), String> {
+    match std::fs::OpenOptions::new().read(true).write(true).open("/dev/kvm") {
+        Ok(_) if boots(program, "kvm", "host").await => Ok(()),
+        Ok(_) => Err(format!("a test guest of {} did not boot with KVM", program.display())),
+        Err(e) if e.kind() == ErrorKind::PermissionDenied => Err("you may not use /dev/kvm; join its group".into()),
+        Err(e) if e.kind() == ErrorKind::NotFound => Err("this host has no /dev/kvm".into()),
+        Err(e) => Err(format!("cannot open /dev/kvm: {e}")),
+    }
 }
 
 async fn boots(program: &Path, accelerator: &str, cpu: &str) -> bool {
