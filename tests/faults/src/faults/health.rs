@@ -10,6 +10,8 @@ use super::volumes::Loads;
 
 /// Pause between two looks.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
+/// Moves that make progress may take this many times the limit. Beyond that they are taken to go in circles.
+const MOVES_FACTOR: u32 = 6;
 
 /// Name of the meta server that leads, if the meta servers can tell.
 pub fn leader(cluster: &Cluster) -> Option<String> {
@@ -33,6 +35,40 @@ pub fn wait_until_up(cluster: &Cluster, node: &str, limit: Duration) -> Result<(
     Ok(())
 }
 
+/// What keeps the cluster from being whole.
+struct Missing {
+    what: String,
+    /// If only moves are left: the bytes that all gateways have copied.
+    copied_bytes: Option<u64>,
+}
+
+impl From<String> for Missing {
+    fn from(what: String) -> Missing {
+        Missing { what, copied_bytes: None }
+    }
+}
+
+/// Daemons and copies must be back within the limit. A rebalance moves one copy after the other, more slowly on a busy
+/// machine, so its limit counts from its last progress.
+struct Deadline {
+    limit: Duration,
+    copied_bytes: Option<u64>,
+    progressed: Duration,
+}
+
+impl Deadline {
+    fn new(limit: Duration) -> Deadline {
+        Deadline { limit, copied_bytes: None, progressed: Duration::ZERO }
+    }
+
+    fn has_passed(&mut self, elapsed: Duration, copied_bytes: Option<u64>) -> bool {
+        if copied_bytes.is_some() && copied_bytes != self.copied_bytes {
+            (self.copied_bytes, self.progressed) = (copied_bytes, elapsed);
+        }
+        elapsed > (self.progressed + self.limit).min(self.limit * MOVES_FACTOR)
+    }
+}
+
 /// Waits until nothing is missing; an error that says what is, after `limit`. `mend` does what an operator would
 /// meanwhile, and tells what it could not do yet.
 pub fn wait_until_whole(
@@ -43,11 +79,13 @@ pub fn wait_until_whole(
     mut mend: impl FnMut() -> Result<Option<String>>,
 ) -> Result<Duration> {
     let begun = Instant::now();
+    let mut deadline = Deadline::new(limit);
     loop {
-        let unmended = mend()?;
+        let unmended = mend()?.map(Missing::from);
         let Some(missing) = unmended.or_else(|| missing(cluster, volumes)) else { return Ok(begun.elapsed()) };
-        if begun.elapsed() > limit {
-            bail!("the cluster was not whole {} s after the last fault was undone: {missing}", limit.as_secs())
+        if deadline.has_passed(begun.elapsed(), missing.copied_bytes) {
+            let seconds = begun.elapsed().as_secs();
+            bail!("the cluster was not whole {seconds} s after the last fault was undone: {}", missing.what)
         }
         loads.let_run(LOOK_PAUSE)?;
     }
@@ -68,18 +106,30 @@ pub fn verify(cluster: &Cluster, volume: &str, limit: Duration) -> Result<()> {
 }
 
 /// The first thing that is missing.
-fn missing(cluster: &Cluster, volumes: &[String]) -> Option<String> {
+fn missing(cluster: &Cluster, volumes: &[String]) -> Option<Missing> {
     let status = match cluster.status() {
         Ok(status) => status,
-        Err(e) => return Some(format!("{e:#}")),
+        Err(e) => return Some(format!("{e:#}").into()),
     };
     if let Some(what) = missing_daemon(&status) {
-        return Some(what);
+        return Some(what.into());
     }
-    volumes.iter().find_map(|name| match cluster.volume(name) {
-        Ok(volume) => missing_copies(name, &volume),
-        Err(e) => Some(format!("{e:#}")),
-    })
+    let (mut moves, mut copied_bytes) = (None, 0);
+    for name in volumes {
+        let volume = match cluster.volume(name) {
+            Ok(volume) => volume,
+            Err(e) => return Some(format!("{e:#}").into()),
+        };
+        if let Some(what) = missing_copies(name, &volume) {
+            return Some(what.into());
+        }
+        let count = |key: &str| volume["attachment"]["report"][key].as_u64().unwrap_or(0);
+        copied_bytes += count("copied_bytes");
+        if let leaving @ 1.. = count("leaving_replicas") {
+            moves = Some(format!("volume {name} has {leaving} copies to be moved to other disks"));
+        }
+    }
+    moves.map(|what| Missing { what, copied_bytes: Some(copied_bytes) })
 }
 
 fn missing_daemon(status: &Value) -> Option<String> {
@@ -103,11 +153,8 @@ fn missing_copies(name: &str, volume: &Value) -> Option<String> {
     if degraded > 0 {
         return Some(format!("volume {name} has {degraded} degraded chunks: {}", report["degraded"]));
     }
-    if report["packs"]["degraded"].as_u64().is_some_and(|packs| packs > 0) {
-        return Some(format!("volume {name} has degraded packs: {}", report["packs"]));
-    }
-    let leaving = report["leaving_replicas"].as_u64().unwrap_or(0);
-    (leaving > 0).then(|| format!("volume {name} has {leaving} copies to be moved to other disks"))
+    let has_degraded_packs = report["packs"]["degraded"].as_u64().is_some_and(|packs| packs > 0);
+    has_degraded_packs.then(|| format!("volume {name} has degraded packs: {}", report["packs"]))
 }
 
 #[cfg(test)]
@@ -129,6 +176,18 @@ mod tests {
         assert_eq!(missing_daemon(&status).unwrap(), "meta server 2 does not answer");
         status["leader"] = Value::Null;
         assert!(missing_daemon(&status).unwrap().contains("no leader"));
+    }
+
+    #[test]
+    fn only_moves_that_progress_extend_the_limit_and_not_for_ever() {
+        let ends_at = |copied_bytes: fn(u64) -> Option<u64>| {
+            let mut deadline = Deadline::new(Duration::from_secs(90));
+            (0..).find(|&second| deadline.has_passed(Duration::from_secs(second), copied_bytes(second)))
+        };
+        assert_eq!(ends_at(|_| None), Some(91));
+        assert_eq!(ends_at(|_| Some(7)), Some(91));
+        assert_eq!(ends_at(|second| Some(second.min(200) / 10)), Some(291));
+        assert_eq!(ends_at(|second| Some(second / 10)), Some(541));
     }
 
     #[test]
