@@ -3,6 +3,7 @@
 use anyhow::Result;
 use levee_dataplane::args::{Cli, Command};
 use levee_dataplane::{Allocator, NotTheNode};
+use levee_features as _;
 use std::process::ExitCode;
 
 /// Exit status of a daemon that was refused, or replaced, because another one is the node.

@@ -6,7 +6,7 @@ use crate::keys::ProjectKeys;
 use crate::measurement::Meter;
 use crate::raft::Barrier;
 use crate::raft::Proposer;
-use crate::raft::{Contact, Directory, LogStore, Network, Raft, Replicated};
+use crate::raft::{Contact, Directory, Network, Raft, Replicated, Types};
 use crate::traffic::counts::Requests;
 use crate::traffic::rates::Limiter;
 use levee_client::DaemonHttp;
@@ -18,6 +18,8 @@ use levee_meta_state::State;
 use levee_proto::VolumeId;
 use levee_proto::api::{Problem, Roster};
 use openraft::RaftMetrics;
+use openraft::rt::WatchReceiver;
+use openraft::type_config::alias::WatchReceiverOf;
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -60,13 +62,12 @@ pub struct App {
     held: Mutex<Option<String>>,
 }
 
-pub type RaftWatch = watch::Receiver<RaftMetrics<u64, openraft::BasicNode>>;
+pub type RaftWatch = WatchReceiverOf<Types, RaftMetrics<Types>>;
 
 /// This member's part in the consensus.
 pub struct Consensus {
     pub raft: Raft,
     pub replicated: Replicated,
-    pub log: LogStore,
 }
 
 impl App {
@@ -75,7 +76,7 @@ impl App {
         network: Network,
         contact: Contact,
         args: &Args,
-        Consensus { raft, replicated, log }: Consensus,
+        Consensus { raft, replicated }: Consensus,
         stopping: watch::Receiver<bool>,
     ) -> App {
         let (own, policy) = (network.directory.own, args.policy());
@@ -83,7 +84,7 @@ impl App {
             id: own.id,
             url,
             proposer: Proposer::start(raft.clone(), replicated.clone(), own.level),
-            barrier: Barrier::start(raft.clone(), network.clone(), replicated.clone(), &log),
+            barrier: Barrier::start(raft.clone(), network.clone(), replicated.clone()),
             http: network.http.clone(),
             network,
             contact,
@@ -108,7 +109,7 @@ impl App {
 
     /// The leader, if one is known.
     pub fn leader(&self) -> Option<u64> {
-        self.raft.metrics().borrow().current_leader
+        self.raft.metrics().borrow_watched().current_leader
     }
 
     /// Returns once `work` is done, another member leads, or this one stops.
@@ -116,14 +117,14 @@ impl App {
         let (mut raft, mut stopping) = (self.raft.server_metrics(), self.stopping.clone());
         tokio::select! {
             () = work => {}
-            _ = raft.wait_for(|m| m.current_leader != Some(self.id)) => {}
+            _ = raft.wait_until(|m| m.current_leader != Some(self.id)) => {}
             _ = stopping.wait_for(|stop| *stop) => {}
         }
     }
 
     /// The ids of all members, voters or not.
     pub fn member_ids(&self) -> Vec<u64> {
-        self.raft.metrics().borrow().membership_config.nodes().map(|(id, _)| *id).collect()
+        self.raft.metrics().borrow_watched().membership_config.nodes().map(|(id, _)| *id).collect()
     }
 
     /// Where the other members are, and what was heard of them.
@@ -132,7 +133,7 @@ impl App {
     }
 
     pub fn term(&self) -> u64 {
-        self.raft.metrics().borrow().current_term
+        self.raft.metrics().borrow_watched().current_term
     }
 
     /// Why the repair of lost disks is held back, if it is.

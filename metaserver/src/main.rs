@@ -1,6 +1,7 @@
 //! `levee-metad`: parses the command line, runs the server, reports a failure in one line.
 
 use clap::{CommandFactory, Parser};
+use levee_features as _;
 use levee_metaserver::{admin_token, args::Args, check, recover, server};
 use std::process::ExitCode;
 use tracing_subscriber::EnvFilter;

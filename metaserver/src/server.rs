@@ -21,6 +21,7 @@ use levee_meta_state::{Found, Secure, State};
 use levee_proto::api::{INTERNAL_PORT_OFFSET, SecurityStage};
 use levee_trust::tls::ClientCertificate;
 use levee_trust::{Founding, Keyring};
+use openraft::rt::WatchReceiver;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -64,7 +65,7 @@ async fn run_member(args: Args) -> anyhow::Result<()> {
 
     let (stop, stopping) = watch::channel(false);
     let (contact, fatal) = (Contact::default(), watch::Sender::new(None));
-    let consensus = Consensus { raft: raft.clone(), replicated, log: log.clone() };
+    let consensus = Consensus { raft: raft.clone(), replicated };
     let app = Arc::new(App::new(own_url.clone(), network, contact.clone(), &args, consensus, stopping));
     tokio::spawn(raft::elect(raft.clone(), app.network.clone(), log.clone(), contact.clone()));
     tokio::spawn(members::watch_removal(app.clone(), cluster, contact.clone(), fatal.clone()));
@@ -133,7 +134,7 @@ fn start_group(app: &Arc<App>, args: &Args, peers: BTreeMap<u64, String>) {
 /// While this member leads, sees to it that the cluster has an id, and the authority that its daemons were given.
 async fn found_cluster(app: Arc<App>) {
     let mut metrics = app.raft.metrics();
-    while metrics.wait_for(|m| m.current_leader == Some(app.id)).await.is_ok() && found(&app).await.is_err() {
+    while metrics.wait_until(|m| m.current_leader == Some(app.id)).await.is_ok() && found(&app).await.is_err() {
         sleep(LEADER_RETRY).await;
     }
 }

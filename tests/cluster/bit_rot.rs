@@ -25,9 +25,9 @@ pub fn flip_bits(disk: &Path, blocks: impl Iterator<Item = u64>) {
         if read == 0 {
             break;
         }
-        for (i, stored) in piece[..read].chunks_exact(BLOCK).enumerate() {
+        for (i, stored) in piece[..read].as_chunks::<BLOCK>().0.iter().enumerate() {
             let block = u64::from_le_bytes(stored[8..16].try_into().unwrap());
-            if wanted.contains(&block) && stored == pattern(block) {
+            if wanted.contains(&block) && *stored == pattern(block) {
                 file.write_at(&[stored[100] ^ 4], at + (i * BLOCK) as u64 + 100).unwrap();
                 hit.insert(block);
             }

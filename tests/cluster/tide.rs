@@ -233,12 +233,12 @@ impl Moment {
     pub fn check(&self, disk: &[u8]) {
         let (disk, beyond) = disk.split_at(REACH as usize);
         assert!(beyond.iter().all(|b| *b == 0), "data where nothing was written");
-        let sectors = disk.chunks_exact(SECTOR);
+        let sectors = disk.as_chunks::<SECTOR>().0.iter();
         let found: Vec<u64> = sectors.enumerate().map(|(i, bytes)| identify(bytes, i as u64)).collect();
         let newest = found.iter().copied().max().unwrap_or(0);
         assert!(newest <= self.begun, "write {newest} was begun after {self:?}");
         let moment = Moment { answered: self.answered.max(newest.saturating_sub(DEPTH)), ..*self };
-        for (place, found) in found.chunks_exact(SECTORS as usize).enumerate() {
+        for (place, found) in found.as_chunks::<{ SECTORS as usize }>().0.iter().enumerate() {
             moment.check_place(place as u64, found);
         }
     }

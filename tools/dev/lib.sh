@@ -10,7 +10,7 @@ CARGO_DENY_VERSION=0.19.0
 CARGO_DENY=$TARGET/cargo-deny-$CARGO_DENY_VERSION/bin/cargo-deny
 NEXTEST_VERSION=0.9.132
 NEXTEST=$TARGET/cargo-nextest-$NEXTEST_VERSION/bin/cargo-nextest
-UV_VERSION=0.14.0
+UV_VERSION=0.14.1
 
 # Python compiles each module once, and leaves nothing beside the sources. Without a cache, Cinder and pytest spend most
 # of their start on compiling.

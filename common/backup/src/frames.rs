@@ -97,7 +97,7 @@ impl Header {
         let cipher = key.map(|key| key.for_object(name)).transpose().ok()?;
         let table = unseal(cipher.as_ref(), object.get(MAGIC.len() + 1..at)?)?;
         let mut frames = vec![];
-        for row in table.chunks_exact(TABLE_ROW) {
+        for row in table.as_chunks::<TABLE_ROW>().0 {
             let (len, hash) = row.split_first_chunk::<4>()?;
             let len = (u32::from_le_bytes(*len) as usize).min(max_stored_frame());
             frames.push((at..at + len, Hash::from_tag(hash).ok()?));

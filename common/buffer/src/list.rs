@@ -10,12 +10,12 @@ const LARGEST_KEPT: usize = 32 << 10;
 /// A list that holds `N` items inline. For more, [`List::push`] and [`Extend::extend`] take the memory of a list that
 /// this thread has dropped. That is as large as any list of such items has been, up to 32 KiB.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct List<T: 'static, const N: usize = 1>(SmallVec<[T; N]>);
+pub struct List<T: 'static, const N: usize = 1>(SmallVec<T, N>);
 
 impl<T, const N: usize> List<T, N> {
     /// An empty list.
     pub const fn new() -> Self {
-        List(SmallVec::new_const())
+        List(SmallVec::new())
     }
 
     /// Appends an item.
@@ -67,7 +67,7 @@ impl<T: Clone, const N: usize> Clone for List<T, N> {
 }
 
 impl<T, const N: usize> Deref for List<T, N> {
-    type Target = SmallVec<[T; N]>;
+    type Target = SmallVec<T, N>;
 
     fn deref(&self) -> &Self::Target {
         &self.0
@@ -88,7 +88,7 @@ impl<T, const N: usize> From<Vec<T>> for List<T, N> {
 
 impl<T> From<[T; 1]> for List<T> {
     fn from(only: [T; 1]) -> Self {
-        List(SmallVec::from_buf(only))
+        List(SmallVec::inline(only))
     }
 }
 

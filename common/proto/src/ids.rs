@@ -26,39 +26,48 @@ macro_rules! newtype {
 
 newtype!(
     /// A virtual disk.
-    VolumeId, u64
+    VolumeId,
+    u64
 );
 newtype!(
     /// 64 MiB of a volume's address space: the unit of placement and repair.
-    ChunkId, u64
+    ChunkId,
+    u64
 );
 newtype!(
     /// One copy of a chunk on one disk. A replaced disk, or a member that is added again, is a new replica.
-    ReplicaId, u64
+    ReplicaId,
+    u64
 );
 newtype!(
     /// A storage daemon (one per host).
-    NodeId, u32
+    NodeId,
+    u32
 );
 newtype!(
     /// A disk of a node. An emptied disk comes back under a new id.
-    DiskId, u32
+    DiskId,
+    u32
 );
 newtype!(
     /// Attachment generation of a volume: the fencing token. See `docs/internals/protocol.md`.
-    Epoch, u32
+    Epoch,
+    u32
 );
 newtype!(
     /// How often a volume was given new epochs: see [`Fence`].
-    Era, u8
+    Era,
+    u8
 );
 newtype!(
     /// Snapshot generation of a volume.
-    Version, u32
+    Version,
+    u32
 );
 newtype!(
     /// Number of a chunk's replica set.
-    ConfigNo, u32
+    ConfigNo,
+    u32
 );
 
 /// The largest id that is ever given out: numbers in JSON are exact up to here.

@@ -22,8 +22,8 @@ impl BlockSet {
         if bits.len() != WORDS * 8 {
             return None;
         }
-        for (word, bytes) in words.iter_mut().zip(bits.chunks_exact(8)) {
-            *word = u64::from_le_bytes(bytes.try_into().expect("eight of them"));
+        for (word, bytes) in words.iter_mut().zip(bits.as_chunks::<8>().0) {
+            *word = u64::from_le_bytes(*bytes);
         }
         Some(BlockSet { words: Some(words) })
     }

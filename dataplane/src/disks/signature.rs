@@ -103,7 +103,7 @@ fn name(head: &[u8]) -> Option<String> {
     if let Some((name, ..)) = found {
         return Some((*name).into());
     }
-    if head.chunks_exact(1024).skip(128).take(128).any(|block| block.starts_with(&ZFS)) {
+    if head.as_chunks::<1024>().0.iter().skip(128).take(128).any(|block| block.starts_with(&ZFS)) {
         return Some("a ZFS pool".into());
     }
     let first = head.iter().position(|byte| *byte != 0)?;

@@ -11,6 +11,7 @@ use levee_meta_state::{Certify, Proof, State};
 use levee_proto::api::*;
 use levee_proto::{NodeId, VolumeId};
 use levee_trust::{Signer, Token};
+use openraft::rt::WatchReceiver;
 use serde::Deserialize;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -93,7 +94,7 @@ pub async fn roster(call: Call, Query(query): Query<RosterQuery>) -> Result<Resp
     tokio::select! {
         () = changed => {}
         () = sleep(Duration::from_millis(query.wait_ms.min(MAX_WAIT_MS))) => {}
-        _ = raft.wait_for(|m| m.current_leader.is_none()) => {}
+        _ = raft.wait_until(|m| m.current_leader.is_none()) => {}
         _ = stopping.wait_for(|stop| *stop) => {}
     }
     call.barrier.pass().await?;

@@ -7,6 +7,7 @@ use crate::limits::{LEADER_RETRY, LEADER_WAIT};
 use crate::members;
 use axum::extract::State;
 use levee_proto::api::{ClusterInfo, MemberInfo, ProblemKind, Software};
+use openraft::rt::WatchReceiver;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -26,7 +27,7 @@ pub async fn cluster(State(app): State<Arc<App>>) -> Result<Answer<ClusterInfo>,
             }
         }
     };
-    let metrics = app.raft.metrics().borrow().clone();
+    let metrics = app.raft.metrics().borrow_watched().clone();
     let leaderless = members::leaderless(&app);
     let members = metrics.membership_config.nodes().map(|(id, node)| {
         let url = app.directory().url(*id, Some(&node.addr)).unwrap_or_else(|| node.addr.clone());

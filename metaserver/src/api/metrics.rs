@@ -16,7 +16,8 @@ use levee_proto::api::{
     CapacityInfo, ClassCapacity, Condition, DiskState, NodeState, ProjectInfo, ProjectUsage, ReplicationGroup,
     Resource, Scope, VolumeRedundancy, VolumeReport, VolumeSpace,
 };
-use openraft::{BasicNode, RaftMetrics};
+use openraft::RaftMetrics;
+use openraft::rt::WatchReceiver;
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 use std::sync::atomic::Ordering;
@@ -75,7 +76,7 @@ fn family<N: Display>(text: &mut String, name: &str, kind: &str, rows: impl Into
 }
 
 fn own(app: &App, text: &mut String) {
-    let raft = app.raft.metrics().borrow().clone();
+    let raft = app.raft.metrics().borrow_watched().clone();
     let [nodes, disks, volumes] = app.replicated.read(|state| state.counts());
     let counts = app.proposer.counts();
     let voters = raft.membership_config.membership().voter_ids().count();
@@ -115,7 +116,7 @@ fn own(app: &App, text: &mut String) {
 }
 
 /// How many log entries each other member lacks; the leader alone knows.
-fn members_behind(app: &App, raft: &RaftMetrics<u64, BasicNode>, text: &mut String) {
+fn members_behind(app: &App, raft: &RaftMetrics<crate::raft::Types>, text: &mut String) {
     let newest = raft.last_log_index.unwrap_or(0);
     let others = raft.replication.iter().flatten().filter(|(id, _)| **id != app.id);
     let rows = others.map(|(id, matched)| {

@@ -12,6 +12,7 @@ use levee_meta_state::limits::MAX_DELETES;
 use levee_meta_state::{ConfirmDeleted, NODE_FEATURES, Note, RecordFindings, State, validate_locks, validate_software};
 use levee_proto::api::*;
 use levee_proto::{DiskId, NodeId};
+use openraft::rt::WatchReceiver;
 use serde::Deserialize;
 use std::time::Duration;
 use utoipa::IntoParams;
@@ -267,7 +268,7 @@ async fn moved(call: &Call, node: NodeId, after: Option<u64>) {
     let Some(after) = after else { return };
     let mut raft = call.raft.server_metrics();
     let mut stopping = call.stopping.clone();
-    let deposed = raft.wait_for(|m| m.current_leader.is_none());
+    let deposed = raft.wait_until(|m| m.current_leader.is_none());
     tokio::select! {
         () = call.replicated.intent_moved(node, after) => {}
         _ = deposed => {}

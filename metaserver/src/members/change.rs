@@ -5,6 +5,7 @@ use crate::limits::*;
 use crate::origin::Origin;
 use levee_meta_state::{Note, PinMember, ReleaseMember};
 use levee_proto::api::*;
+use openraft::rt::WatchReceiver;
 use openraft::{BasicNode, ChangeMembers};
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::task::JoinSet;
@@ -16,7 +17,7 @@ fn conflict(detail: impl Into<String>) -> Problem {
 
 /// The group as this leader sees it.
 pub fn status(app: &App) -> Members {
-    let metrics = app.raft.metrics().borrow().clone();
+    let metrics = app.raft.metrics().borrow_watched().clone();
     let membership = metrics.membership_config.membership().clone();
     let voters: BTreeSet<u64> = membership.voter_ids().collect();
     let matched = |id: &u64| {
@@ -109,7 +110,7 @@ fn checked_url(url: &str) -> Result<String, Problem> {
 
 fn url_of(app: &App, id: u64) -> Option<String> {
     let metrics = app.raft.metrics();
-    let membership = metrics.borrow().membership_config.clone();
+    let membership = metrics.borrow_watched().membership_config.clone();
     membership.membership().get_node(&id).map(|node| node.addr.clone())
 }
 

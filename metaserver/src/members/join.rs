@@ -9,6 +9,7 @@ use crate::limits::*;
 use crate::raft::Contact;
 use levee_meta_state::State;
 use levee_proto::api::{AddMember, Hello, Members, Problem, ProblemKind};
+use openraft::rt::WatchReceiver;
 use openraft::{BasicNode, RaftMetrics};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -60,7 +61,7 @@ pub async fn found(app: Arc<App>, members: BTreeMap<u64, String>) {
 pub async fn announce(app: Arc<App>, at: Vec<String>, told_url: bool) {
     let (mut logged, mut has_moved) = (BTreeMap::new(), false);
     loop {
-        let metrics = app.raft.metrics().borrow().clone();
+        let metrics = app.raft.metrics().borrow_watched().clone();
         let recorded = metrics.membership_config.membership().get_node(&app.id).map(|node| node.addr.clone());
         let joined = recorded.is_some();
         let moved = told_url && recorded.is_some_and(|url| url != app.url);
@@ -110,17 +111,17 @@ pub async fn watch_removal(
     // A member that is being taken in reads of times when it was not in the group; one that has a log already was in.
     let mut was_in = app.raft.is_initialized().await.unwrap_or(false);
     let mut told = app.raft.metrics();
-    let names = |m: &RaftMetrics<u64, BasicNode>| m.membership_config.membership().get_node(&app.id).is_some();
+    let names = |m: &RaftMetrics<crate::raft::Types>| m.membership_config.membership().get_node(&app.id).is_some();
     loop {
         // A member may be taken in and removed again between two looks.
         tokio::select! {
             () = sleep(REMOVED_LOOK) => {}
-            named = told.wait_for(names), if !was_in => match named {
+            named = told.wait_until(names), if !was_in => match named {
                 Ok(_) => was_in = true,
                 Err(_) => return,
             },
         }
-        let metrics = app.raft.metrics().borrow().clone();
+        let metrics = app.raft.metrics().borrow_watched().clone();
         let own = metrics.membership_config.clone();
         let is_in = own.membership().get_node(&app.id).is_some();
         was_in |= is_in;

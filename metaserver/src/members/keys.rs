@@ -13,6 +13,7 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use levee_leader::observed::reports::one_line;
 use levee_meta_state::{Change, ChangeKey, KeyChange, ProviderKey};
+use openraft::rt::WatchReceiver;
 use reqwest::{Method, RequestBuilder, StatusCode};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -83,7 +84,7 @@ async fn confirm_here(
 /// Has every other voter unwrap the key. The error names the voter with the lowest id that blocks it.
 pub async fn confirm(app: &App, project: &str, key: &ProviderKey, purpose: Purpose) -> Result<(), (u64, Unconfirmed)> {
     let candidate = Candidate { project: project.into(), key: key.clone() };
-    let voters: Vec<u64> = app.raft.metrics().borrow().membership_config.membership().voter_ids().collect();
+    let voters: Vec<u64> = app.raft.metrics().borrow_watched().membership_config.membership().voter_ids().collect();
     let mut calls = JoinSet::new();
     for id in voters.iter().copied().filter(|id| *id != app.id) {
         let request = request(app, id, Method::POST, CONFIRM, KEY_CONFIRM_WAIT).json(&candidate);
@@ -144,7 +145,7 @@ pub async fn collect_reports(app: Arc<App>) {
 }
 
 fn request(app: &App, member: u64, method: Method, path: &str, timeout: Duration) -> RequestBuilder {
-    let membership = app.raft.metrics().borrow().membership_config.clone();
+    let membership = app.raft.metrics().borrow_watched().membership_config.clone();
     let url = membership.membership().get_node(&member).map_or("", |node| &node.addr);
     app.network.peer(member, url).request(method, path, timeout)
 }

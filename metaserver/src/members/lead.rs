@@ -1,13 +1,14 @@
 //! Hands the leadership over to another member, for planned work on the leader's host.
 //!
-//! openraft has no such message. The leader falls silent for as long as members keep faith with a leader they have
-//! heard, and has the other one stand for election then: nobody else asks for votes earlier. Changes wait for about as
-//! long as they do when a leader is lost, rather less.
+//! Members of earlier releases lack openraft's message for that. So the leader is silent until its lease expires,
+//! and then has the other one stand for election: nobody else asks for votes earlier. Changes wait a little less than
+//! when a leader is lost.
 
 use super::change::status;
 use crate::app::App;
 use crate::limits::{HANDOVER_WAIT, LEADER_RETRY, LEARNER_LAG, LEASE};
 use levee_proto::api::{MemberRole, MemberStatus, Problem, ProblemKind};
+use openraft::rt::WatchReceiver;
 use tokio::time::{Instant, sleep};
 
 /// Returns when the member leads.
@@ -17,7 +18,7 @@ pub async fn hand_over(app: &App, to: u64) -> Result<(), Problem> {
     }
     let _one = app.membership.lock().await;
     check(app, to)?;
-    let metrics = app.raft.metrics().borrow().clone();
+    let metrics = app.raft.metrics().borrow_watched().clone();
     let recorded = metrics.membership_config.membership().get_node(&to).map(|node| node.addr.clone());
     let peer = app.network.peer(to, recorded.as_deref().unwrap_or_default());
     tracing::info!("the leadership is handed over to meta server {to}");

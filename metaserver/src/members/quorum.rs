@@ -5,6 +5,7 @@
 
 use crate::app::App;
 use crate::limits::{QUORUM_LOOK, QUORUM_PATIENCE, QUORUM_REMINDER};
+use openraft::rt::WatchReceiver;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,7 +13,7 @@ use tokio::time::sleep;
 
 /// For how long this member has heard nothing of a leader that most members follow; none: it does.
 pub fn leaderless(app: &App) -> Option<Duration> {
-    let metrics = app.raft.metrics().borrow().clone();
+    let metrics = app.raft.metrics().borrow_watched().clone();
     let silence = match metrics.current_leader {
         Some(id) if id == app.id => {
             let configs = metrics.membership_config.membership().get_joint_config();
@@ -55,7 +56,7 @@ pub async fn watch(app: Arc<App>) {
 }
 
 fn missing(app: &App) -> String {
-    let membership = app.raft.metrics().borrow().membership_config.clone();
+    let membership = app.raft.metrics().borrow_watched().membership_config.clone();
     let silent = membership.membership().nodes().filter(|(id, _)| !app.directory().is_alive(**id, QUORUM_PATIENCE));
     let names: Vec<String> = silent.map(|(id, node)| format!("{id} ({})", node.addr)).collect();
     match names.is_empty() {

@@ -9,6 +9,7 @@ use crate::origin::Origin;
 use levee_meta_state::{Change, FIRST_LEVEL, PinMember, RecordCaExpiry, SetLevel};
 use levee_proto::api::MemberRole;
 use openraft::ChangeMembers;
+use openraft::rt::WatchReceiver;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::time::sleep;
@@ -32,7 +33,7 @@ pub async fn run(app: Arc<App>) {
 
 /// A leader that ended in the middle of a change has left both memberships in force.
 async fn finish(app: &App) {
-    let membership = app.raft.metrics().borrow().membership_config.membership().clone();
+    let membership = app.raft.metrics().borrow_watched().membership_config.membership().clone();
     if let [_, .., goal] = membership.get_joint_config().as_slice()
         && let Err(problem) = change(app, ChangeMembers::ReplaceAllVoters(goal.clone())).await
     {
@@ -42,12 +43,12 @@ async fn finish(app: &App) {
 
 /// A learner that has the log and the keys becomes a voter.
 async fn promote(app: &App) {
-    let metrics = app.raft.metrics().borrow().clone();
+    let metrics = app.raft.metrics().borrow_watched().clone();
     let membership = metrics.membership_config.membership();
     let last = metrics.last_log_index.unwrap_or(0);
     let matched =
         |id: u64| metrics.replication.as_ref()?.get(&id).copied().flatten().map(|matched| matched.index + LEARNER_LAG);
-    for id in membership.learner_ids().filter(|id| matched(*id).is_some_and(|reach| reach >= last)) {
+    for id in membership.non_write_voter_ids().filter(|id| matched(*id).is_some_and(|reach| reach >= last)) {
         if may_vote(app, id).await {
             return add_voter(app, id).await;
         }

@@ -7,13 +7,13 @@ use super::batch::Batch;
 use super::database::{self, Database};
 use super::snapshot_file::DIRECTORY;
 use super::snapshot_folder::Snapshots;
-use super::types::{LogId, Membership, Meta};
+use super::types::{Membership, Meta, log_id};
 use super::validate::MAX_TERM;
 use anyhow::{Context, ensure};
 use levee_meta_state::{Frozen, LEVEL, State};
 use levee_proto::meta_backup::{self, MAX_LEN, Origin};
-use openraft::{BasicNode, CommittedLeaderId};
-use std::collections::{BTreeMap, BTreeSet};
+use openraft::BasicNode;
+use std::collections::BTreeMap;
 use std::fs::{DirBuilder, File};
 use std::io::{self, BufReader, ErrorKind, Read};
 use std::os::unix::fs::DirBuilderExt;
@@ -71,8 +71,8 @@ pub fn check_empty(dir: &Path) -> anyhow::Result<()> {
 pub fn install(dir: &Path, id: u64, url: &str, origin: &Origin, state: &Frozen, batch: Batch) -> anyhow::Result<()> {
     let staging = dir.join(STAGING);
     DirBuilder::new().recursive(true).mode(0o700).create(&staging)?;
-    let last = LogId::new(CommittedLeaderId::new(origin.term, id), origin.index);
-    let alone = openraft::Membership::new(vec![BTreeSet::from([id])], BTreeMap::from([(id, BasicNode::new(url))]));
+    let last = log_id(origin.term, id, origin.index);
+    let alone = BTreeMap::from([(id, BasicNode::new(url))]).into();
     let meta = Meta {
         last_log_id: Some(last),
         last_membership: Membership::new(Some(last), alone),

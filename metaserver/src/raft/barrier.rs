@@ -4,10 +4,12 @@
 //! that it still is the leader; and from another member's once that has applied what the leader's log held
 //! then (the read index). One confirmation serves all reads that wait when it starts.
 
-use super::{LogId, LogStore, Network, Raft, Replicated};
+use super::{Network, Raft, Replicated};
 use crate::error::unavailable;
 use crate::limits::{COMMIT_WAIT, LEADER_RETRY, LEADER_WAIT, MAX_QUEUE};
 use levee_proto::api::Problem;
+use openraft::ReadPolicy;
+use openraft::rt::WatchReceiver;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
@@ -20,9 +22,9 @@ pub struct Barrier {
 }
 
 impl Barrier {
-    pub fn start(raft: Raft, network: Network, replicated: Replicated, log: &LogStore) -> Barrier {
+    pub fn start(raft: Raft, network: Network, replicated: Replicated) -> Barrier {
         let (queue, waiting) = mpsc::channel(MAX_QUEUE);
-        let confirmer = Arc::new(Confirmer { raft, network, replicated, last_at_start: log.last() });
+        let confirmer = Arc::new(Confirmer { raft, network, replicated });
         tokio::spawn(confirm(confirmer, waiting));
         Barrier { queue }
     }
@@ -52,15 +54,13 @@ struct Confirmer {
     raft: Raft,
     network: Network,
     replicated: Replicated,
-    /// The newest entry of the log when this member started.
-    last_at_start: Option<LogId>,
 }
 
 impl Confirmer {
     async fn index(&self) -> Result<u64, Problem> {
         let deadline = Instant::now() + LEADER_WAIT;
         loop {
-            let leader = self.raft.metrics().borrow().current_leader;
+            let leader = self.raft.metrics().borrow_watched().current_leader;
             let index = match leader {
                 Some(id) if id == self.network.directory.own.id => self.as_leader().await?,
                 Some(leader) => self.as_follower(leader).await,
@@ -77,11 +77,10 @@ impl Confirmer {
         }
     }
 
-    /// A leader that restarts keeps its term and appends no entry, so openraft takes its snapshot for all that is
-    /// committed. Reads therefore also wait for the log that it started with. In a later term, that log sorts first.
+    /// A leader that restarts begins a new term, so its first entry commits all that it answered before.
     async fn as_leader(&self) -> Result<Option<u64>, Problem> {
-        match self.raft.ensure_linearizable().await {
-            Ok(read) => Ok(Some(read.max(self.last_at_start).map_or(0, |id| id.index))),
+        match self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await {
+            Ok(read) => Ok(Some(read.index())),
             Err(error) => {
                 tracing::debug!("a read could not be confirmed: {error}");
                 Err(unavailable("the meta servers are choosing a leader, or too few of them answer"))
@@ -96,7 +95,7 @@ impl Confirmer {
         tokio::select! {
             index = peer.read_index() => index,
             // The old leader may never answer.
-            _ = metrics.wait_for(|m| m.current_leader != Some(leader)) => None,
+            _ = metrics.wait_until(|m| m.current_leader != Some(leader)) => None,
         }
     }
 }

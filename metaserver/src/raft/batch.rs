@@ -19,6 +19,13 @@ pub struct Batch {
     pub commands: Vec<Command>,
 }
 
+/// For openraft's log messages. Commands can hold secrets, so they are only counted.
+impl fmt::Display for Batch {
+    fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
+        write!(f, "{} commands of level {}", self.commands.len(), self.level)
+    }
+}
+
 impl Serialize for Batch {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if self.level <= FIRST_LEVEL {

@@ -14,15 +14,16 @@
 use super::batch::Batch;
 use super::positions::Positions;
 use super::snapshot_file;
+use super::types::log_id;
 use super::validate::MAX_TERM;
-use super::{Entry, LogId, Meta};
+use super::{Entry, LogId, Meta, Vote};
 use crate::limits::{DATABASE_CACHE, MAX_WRITES};
 use anyhow::{Context, bail, ensure};
-use openraft::{BasicNode, CommittedLeaderId, EntryPayload, Membership, Vote};
+use openraft::{BasicNode, EntryPayload};
 use redb::{Durability, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::ErrorKind;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -111,7 +112,7 @@ impl Database {
 
     /// An earlier version may have stored a term that leaves no room for elections.
     pub fn check_term(&self) -> anyhow::Result<()> {
-        let term = self.get::<Vote<u64>>(VOTE)?.map_or(0, |vote| vote.leader_id.term);
+        let term = self.get::<Vote>(VOTE)?.map_or(0, |vote| vote.leader_id.term);
         ensure!(
             term < MAX_TERM,
             "this member once accepted an invalid message with term {term}, and can no longer take part in elections: \
@@ -158,7 +159,7 @@ impl Database {
 
     /// Decodes everything that will be needed; answers the newest level in the log, and what it holds.
     fn check(&self) -> anyhow::Result<(u32, Positions)> {
-        let _: Option<openraft::Vote<u64>> = self.get(VOTE)?;
+        let _: Option<Vote> = self.get(VOTE)?;
         let _: Option<Meta> = self.get(SNAPSHOT_META)?;
         let purged: Option<LogId> = self.get(PURGED)?;
         let first = purged.map_or(0, |id| id.index + 1);
@@ -193,7 +194,10 @@ impl Database {
     /// The log's entries within the range that are there.
     pub fn entries(&self, range: impl std::ops::RangeBounds<u64>) -> anyhow::Result<Vec<Entry>> {
         let table = self.file.begin_read()?.open_table(LOG)?;
-        table.range(range)?.map(|row| Ok(serde_json::from_slice(row?.1.value())?)).collect()
+        table
+            .range((range.start_bound().cloned(), range.end_bound().cloned()))?
+            .map(|row| Ok(serde_json::from_slice(row?.1.value())?))
+            .collect()
     }
 
     /// The first of them, up to so many bytes; one at least, if there is one.
@@ -218,15 +222,15 @@ impl Database {
 
     /// Ends the log with a membership of `id` alone, in a term above all that it has seen, and then `batch`.
     pub fn begin_alone(&self, id: u64, url: &str, batch: Batch) -> anyhow::Result<()> {
-        let seen: Option<Vote<u64>> = self.get(VOTE)?;
+        let seen: Option<Vote> = self.get(VOTE)?;
         let last = self.last_entry()?.map(|entry| entry.log_id).or(self.get(PURGED)?).context("the log is empty")?;
         // A term that leaves no room for others was never one: see `check_term`.
         let seen = seen.map(|vote| vote.leader_id.term).filter(|term| *term < MAX_TERM);
         let term = seen.unwrap_or(0).max(last.leader_id.term) + 1;
         let vote = Vote::new(term, id);
         let nodes = BTreeMap::from([(id, BasicNode::new(url))]);
-        let membership = EntryPayload::Membership(Membership::new(vec![BTreeSet::from([id])], nodes));
-        let entry = |at, payload| Entry { log_id: LogId::new(CommittedLeaderId::new(term, id), at), payload };
+        let membership = EntryPayload::Membership(nodes.into());
+        let entry = |at, payload| Entry { log_id: log_id(term, id, at), payload };
         let entries = [entry(last.index + 1, membership), entry(last.index + 2, EntryPayload::Normal(batch))];
         let lines = entries.map(|entry| (entry.log_id.index, serde_json::to_vec(&entry)));
         self.blocking_write(move |tx| {

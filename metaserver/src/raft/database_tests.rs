@@ -2,7 +2,7 @@
 
 use super::*;
 use levee_meta_state::LEVEL;
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::sync::Mutex;
@@ -18,31 +18,31 @@ struct Medium {
 }
 
 impl StorageBackend for Medium {
-    fn len(&self) -> Result<u64, io::Error> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.shown.lock().unwrap().len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), io::Error> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let at = offset as usize;
         out.copy_from_slice(&self.shown.lock().unwrap()[at..at + out.len()]);
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> Result<(), io::Error> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.shown.lock().unwrap().resize(len as usize, 0);
         Ok(())
     }
 
-    fn sync_data(&self) -> Result<(), io::Error> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         if self.fails.load(Ordering::Relaxed) {
-            return Err(io::Error::other("the medium does not take it"));
+            return Err(io::Error::other("the medium does not take it").into());
         }
         let shown = self.shown.lock().unwrap().clone();
         *self.kept.lock().unwrap() = shown;
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> Result<(), io::Error> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let at = offset as usize;
         self.shown.lock().unwrap()[at..at + data.len()].copy_from_slice(data);
         Ok(())
@@ -54,11 +54,11 @@ fn create(medium: &Medium) -> redb::Database {
 }
 
 fn save_vote(file: &redb::Database, term: u64) -> Result<(), redb::Error> {
-    commit(file, |tx| put(tx, VOTE, &Vote::<u64>::new(term, 1)))
+    commit(file, |tx| put(tx, VOTE, &Vote::new(term, 1)))
 }
 
 /// The vote in a file with this content.
-fn vote_in(content: &[u8]) -> Option<Vote<u64>> {
+fn vote_in(content: &[u8]) -> Option<Vote> {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join(NAME), content).unwrap();
     let file = open_file(dir.path(), NAME).unwrap();
@@ -93,7 +93,7 @@ fn a_start_trusts_only_what_it_has_written_itself() {
     let before = std::fs::metadata(&path).unwrap().ino();
     let again = Database::open(dir.path(), 1, LEVEL).expect("as it was");
     assert_ne!(std::fs::metadata(&path).unwrap().ino(), before, "the file was written anew");
-    assert_eq!(again.get::<Vote<u64>>(VOTE).unwrap(), Some(Vote::new(7, 1)));
+    assert_eq!(again.get::<Vote>(VOTE).unwrap(), Some(Vote::new(7, 1)));
     assert_eq!(again.folder(), folder);
 }
 
@@ -101,10 +101,10 @@ fn a_start_trusts_only_what_it_has_written_itself() {
 fn a_term_without_room_is_told_at_the_start_and_one_that_goes_on_alone_has_room() {
     let dir = tempfile::tempdir().unwrap();
     let database = Database::open(dir.path(), 1, LEVEL).expect("new");
-    let id = LogId::new(CommittedLeaderId::new(4, 1), 0);
+    let id = log_id(4, 1, 0);
     let entry = Entry { log_id: id, payload: EntryPayload::Blank };
     let row = serde_json::to_vec(&entry).unwrap();
-    let poison = Vote::<u64>::new_committed(u64::MAX, 7);
+    let poison = Vote::new_committed(u64::MAX, 7);
     commit(&database.file, |tx| {
         put(tx, VOTE, &poison)?;
         tx.open_table(LOG)?.insert(0, row.as_slice())?;
@@ -151,7 +151,7 @@ fn a_database_of_a_newer_release_is_refused_unchanged() {
     assert_refused_as_newer(directory_after(|tx| put(tx, FORMAT, &2)).path(), LEVEL, NAME);
     for level in [LEVEL + 1, LEVEL] {
         let batch = serde_json::json!({ "level": level, "at_ms": 0, "commands": [{ "unknown-command": {} }] });
-        let id = LogId::new(CommittedLeaderId::new(1, 1), 0);
+        let id = log_id(1, 1, 0);
         let entry = serde_json::json!({ "log_id": id, "payload": { "Normal": batch } }).to_string();
         let dir = directory_after(|tx| Ok(tx.open_table(LOG)?.insert(0, entry.as_bytes()).map(drop)?));
         assert_refused_as_newer(dir.path(), LEVEL, NAME);

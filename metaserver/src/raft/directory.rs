@@ -3,8 +3,8 @@
 //! A member is looked for where the group's membership says, and where `--peers` says if that fails: after a move of
 //! all members the membership is out of date, after a move of one member `--peers` is.
 
+use super::{LeaderId, Vote};
 use super::{LogId, Replicated};
-use openraft::{LeaderId, Vote};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -51,7 +51,7 @@ struct Note {
     /// What was said of it last, not to repeat it.
     trouble: Option<String>,
     /// What it has said that it holds, and to which leader.
-    holds: Option<(LeaderId<u64>, LogId)>,
+    holds: Option<(LeaderId, LogId)>,
 }
 
 impl Note {
@@ -170,7 +170,7 @@ impl Directory {
     }
 
     /// A member has told the leader of this vote that it holds the log up to here.
-    pub fn holds(&self, id: u64, vote: &Vote<u64>, upto: LogId) {
+    pub fn holds(&self, id: u64, vote: &Vote, upto: LogId) {
         let mut notes = self.notes();
         let note = notes.entry(id).or_default();
         note.holds = note.holds.filter(|(leader, _)| *leader == vote.leader_id).max(Some((vote.leader_id, upto)));
@@ -184,7 +184,7 @@ impl Directory {
     }
 
     /// Whether it has told that leader that it holds this entry.
-    pub fn held(&self, id: u64, vote: &Vote<u64>, entry: LogId) -> bool {
+    pub fn held(&self, id: u64, vote: &Vote, entry: LogId) -> bool {
         let holds = self.notes().get(&id).and_then(|note| note.holds);
         holds.is_some_and(|(leader, upto)| leader == vote.leader_id && upto.index >= entry.index)
     }

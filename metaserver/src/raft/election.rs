@@ -1,14 +1,15 @@
 //! When a member tries to become the leader.
 //!
-//! openraft's own timer is off: its delay is drawn once for the life of a process, and a member that was cut off comes
-//! back with a higher term and deposes a leader that works. Here a member that has not heard a leader for the lease and
-//! a random delay first asks the others whether they have; only if a majority has not, it stands for election. A member
-//! that was stopped itself, so that the silence is its own, waits for another lease.
+//! openraft's own timer is off. Without a pre-vote, a member that was cut off comes back with a higher term and deposes
+//! a working leader, and members of earlier releases lack openraft's message for it. Here a member that has not heard a
+//! leader for the lease and a random delay first asks the others whether they have; only if a majority has not, it
+//! stands for election. A member that was stopped itself, so that the silence is its own, waits for another lease.
 
 use super::messages::Canvass;
 use super::{LogStore, Membership, Network, Raft};
 use crate::limits::*;
 use openraft::ServerState;
+use openraft::rt::WatchReceiver;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -43,7 +44,7 @@ pub async fn run(raft: Raft, network: Network, log: LogStore, contact: Contact) 
         tokio::time::sleep(ELECTION_LOOK).await;
         let stopped = looked.elapsed() > ELECTION_PAUSE;
         looked = Instant::now();
-        let metrics = raft.metrics().borrow().clone();
+        let metrics = raft.metrics().borrow_watched().clone();
         if metrics.running_state.is_err() {
             return;
         }
@@ -65,7 +66,7 @@ pub async fn run(raft: Raft, network: Network, log: LogStore, contact: Contact) 
         }
         // Whoever wins is heard soon; else the next attempt comes after another delay.
         attempt = Instant::now() + VOTE_WAIT + delay();
-        let _ = raft.trigger().elect().await;
+        let _ = raft.trigger().elect(false).await;
         if alone {
             tokio::time::sleep(VOTE_WAIT).await;
         }

@@ -1,14 +1,13 @@
 //! The way in for other members' messages: one at a time, and only if they make sense.
 //!
 //! A message is compared with where this member stands, and must meet openraft there: so the next one waits until
-//! openraft has dealt with it, as it would inside. See `sense` for what is refused.
+//! openraft has dealt with it, as it would inside. See `validate` for what is refused.
 
+use super::messages::{AppendResponse, SnapshotPiece};
 use super::snapshot_file::SnapshotFile;
 use super::validate::{Refusal, Standing};
-use super::{Contact, Identity, LogId, LogStore, Raft, Types};
-use openraft::error::RaftError;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, VoteRequest, VoteResponse};
-use openraft::{LeaderId, Snapshot, Vote};
+use super::{Contact, Identity, LeaderId, LogId, LogStore, Raft, Types, Vote};
+use openraft::raft::{AppendEntriesRequest, AppendError, VoteRequest, VoteResponse};
 use std::sync::Arc;
 use tokio::sync::{Mutex, MutexGuard};
 
@@ -23,9 +22,14 @@ pub struct Gate {
 }
 
 /// Up to where a leader has said that the log is its own.
-type Agreed = Option<(LeaderId<u64>, LogId)>;
+type Agreed = Option<(LeaderId, LogId)>;
 
-type Answer<T> = Result<Result<T, RaftError<u64>>, Refusal>;
+/// Members expect the response inside a `Result`. This side always sends `Ok`, or an HTTP error.
+type Answer<T> = Result<Result<T, ()>, Refusal>;
+
+fn stopping(fatal: impl std::fmt::Display) -> Refusal {
+    Refusal::Unable(format!("this member is shutting down: {fatal}"))
+}
 
 impl Gate {
     pub fn new(raft: Raft, log: LogStore, own: Identity, contact: Contact) -> Gate {
@@ -33,9 +37,8 @@ impl Gate {
     }
 
     async fn standing(&self, agreed: &Agreed) -> Result<Standing, Refusal> {
-        let core = self.raft.with_raft_state(|state| (*state.vote_ref(), state.committed)).await;
-        let (vote, committed) =
-            core.map_err(|fatal| Refusal::Unable(format!("this member is shutting down: {fatal}")))?;
+        let core = self.raft.with_raft_state(|state| (*state.vote_ref(), state.local_committed().copied())).await;
+        let (vote, committed) = core.map_err(stopping)?;
         let agreed = agreed.filter(|(leader, _)| *leader == vote.leader_id).map(|(_, id)| id);
         let (own, level, log) = (self.own.id, self.own.level, self.log.positions());
         Ok(Standing { own, level, vote, committed, agreed, log })
@@ -47,7 +50,7 @@ impl Gate {
         Ok((turn, standing))
     }
 
-    pub async fn append(&self, rpc: AppendEntriesRequest<Types>) -> Answer<AppendEntriesResponse<u64>> {
+    pub async fn append(&self, rpc: AppendEntriesRequest<Types>) -> Answer<AppendResponse> {
         let (mut turn, standing) = self.enter().await?;
         // Before the answer is there: who asked may not wait for it.
         if let Some(agreed) = standing.check_append(&rpc)? {
@@ -62,17 +65,23 @@ impl Gate {
             // A slow disk is not a silent leader.
             self.contact.touch();
         }
-        Ok(answer)
+        Ok(Ok(match answer.map_err(stopping)? {
+            Ok(_) => AppendResponse::Success,
+            Err(AppendError::Conflict { .. }) => AppendResponse::Conflict,
+            Err(AppendError::HigherVote(vote)) => AppendResponse::HigherVote(vote),
+        }))
     }
 
-    pub async fn vote(&self, rpc: VoteRequest<u64>) -> Answer<VoteResponse<u64>> {
+    pub async fn vote(&self, rpc: VoteRequest<Types>) -> Answer<VoteResponse<Types>> {
         let (_turn, standing) = self.enter().await?;
         standing.check_vote_request(&rpc)?;
-        Ok(self.raft.vote(rpc).await)
+        // A request that claims a transfer of leadership would bypass the lease, and no member makes such transfers.
+        let rpc = VoteRequest::new(rpc.vote, rpc.last_log_id);
+        self.raft.vote(rpc).await.map(Ok).map_err(stopping)
     }
 
     /// Whether a piece of a snapshot may be taken; answers this member's vote if it is not of a leader any more.
-    pub async fn check_snapshot(&self, rpc: &InstallSnapshotRequest<Types>) -> Result<Option<Vote<u64>>, Refusal> {
+    pub async fn check_snapshot(&self, rpc: &SnapshotPiece) -> Result<Option<Vote>, Refusal> {
         let (_turn, standing) = self.enter().await?;
         standing.check_snapshot(rpc)?;
         if rpc.vote < standing.vote {
@@ -83,15 +92,12 @@ impl Gate {
     }
 
     /// Takes a snapshot that was received and checked whole; answers this member's vote.
-    pub async fn install(&self, last: InstallSnapshotRequest<Types>, file: SnapshotFile) -> Result<Vote<u64>, Refusal> {
+    pub async fn install(&self, last: SnapshotPiece, file: SnapshotFile) -> Result<Vote, Refusal> {
         let (_turn, standing) = self.enter().await?;
         // Much may have happened while it was checked.
         standing.check_snapshot(&last)?;
-        let snapshot = Snapshot { meta: last.meta, snapshot: Box::new(file) };
-        let installed = self.raft.install_full_snapshot(last.vote, snapshot).await;
+        let installed = self.raft.install_full_snapshot(last.vote, last.meta.with_file(file)).await;
         self.contact.touch();
-        installed
-            .map(|answer| answer.vote)
-            .map_err(|fatal| Refusal::Unable(format!("this member is shutting down: {fatal}")))
+        installed.map(|answer| answer.vote).map_err(stopping)
     }
 }

@@ -5,12 +5,13 @@
 
 use super::database::{self, Database};
 use super::positions::Positions;
-use super::{Entry, LogId, NodeError, Types};
+use super::{Entry, LogId, Types, Vote};
 use crate::limits::MAX_MESSAGE;
 use anyhow::ensure;
-use openraft::storage::{LogFlushed, RaftLogStorage};
-use openraft::{AnyError, LogState, OptionalSend, RaftLogReader, StorageIOError, Vote};
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::{LogState, OptionalSend, RaftLogReader};
 use std::fmt::Debug;
+use std::io;
 use std::ops::RangeBounds;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -56,38 +57,34 @@ impl LogStore {
     }
 }
 
-pub(super) fn any(error: anyhow::Error) -> AnyError {
-    AnyError::error(format!("{error:#}"))
-}
-
-fn read_error(error: anyhow::Error) -> NodeError {
-    StorageIOError::read_logs(any(error)).into()
-}
-
-fn write_error(error: anyhow::Error) -> NodeError {
-    StorageIOError::write_logs(any(error)).into()
+pub(super) fn io_error(error: impl Into<anyhow::Error>) -> io::Error {
+    io::Error::other(format!("{:#}", error.into()))
 }
 
 impl RaftLogReader<Types> for LogStore {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
-    ) -> Result<Vec<Entry>, NodeError> {
-        self.database.entries((range.start_bound().cloned(), range.end_bound().cloned())).map_err(read_error)
+    ) -> io::Result<Vec<Entry>> {
+        self.database.entries((range.start_bound().cloned(), range.end_bound().cloned())).map_err(io_error)
+    }
+
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        self.database.get(database::VOTE).map_err(io_error)
     }
 
     /// What one message to another member takes: it must arrive between two heartbeats.
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, NodeError> {
-        self.database.some_entries(start..end, MAX_MESSAGE).map_err(read_error)
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        self.database.some_entries(start..end, MAX_MESSAGE).map_err(io_error)
     }
 }
 
 impl RaftLogStorage<Types> for LogStore {
     type LogReader = LogStore;
 
-    async fn get_log_state(&mut self) -> Result<LogState<Types>, NodeError> {
-        let purged: Option<LogId> = self.database.get(database::PURGED).map_err(read_error)?;
-        let last = self.database.last_entry().map_err(read_error)?;
+    async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
+        let purged: Option<LogId> = self.database.get(database::PURGED).map_err(io_error)?;
+        let last = self.database.last_entry().map_err(io_error)?;
         Ok(LogState { last_purged_log_id: purged, last_log_id: last.map(|e| e.log_id).or(purged) })
     }
 
@@ -95,24 +92,20 @@ impl RaftLogStorage<Types> for LogStore {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote<u64>) -> Result<(), NodeError> {
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let vote = *vote;
         let saved = self.database.write(move |tx| database::put(tx, database::VOTE, &vote)).await;
-        saved.map_err(|e| StorageIOError::write_vote(any(e)).into())
+        saved.map_err(io_error)
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote<u64>>, NodeError> {
-        self.database.get(database::VOTE).map_err(|e| StorageIOError::read_vote(any(e)).into())
-    }
-
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<Types>) -> Result<(), NodeError>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> io::Result<()>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         let (mut ids, mut rows) = (Vec::new(), Vec::new());
         for entry in entries {
-            rows.push((entry.log_id.index, serde_json::to_vec(&entry).map_err(|e| write_error(e.into()))?));
+            rows.push((entry.log_id.index, serde_json::to_vec(&entry).map_err(io_error)?));
             ids.push(entry.log_id);
         }
         let written = self.database.write(move |tx| {
@@ -122,39 +115,40 @@ impl RaftLogStorage<Types> for LogStore {
             }
             Ok(())
         });
-        let written = written.await.map_err(|e| std::io::Error::other(format!("{e:#}")));
+        let written = written.await.map_err(io_error);
         if written.is_ok() {
             let mut known = self.known();
             ids.into_iter().for_each(|id| known.positions.push(id));
         }
-        callback.log_io_completed(written);
+        callback.io_completed(written);
         Ok(())
     }
 
     /// Not stored: see above.
-    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), NodeError> {
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         self.known().committed = committed;
         Ok(())
     }
 
-    async fn truncate(&mut self, log_id: LogId) -> Result<(), NodeError> {
-        self.check_cut(log_id.index).map_err(write_error)?;
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        let from = last.map_or(0, |id| id.index + 1);
+        self.check_cut(from).map_err(io_error)?;
         let cut = self.database.write(move |tx| {
-            tx.open_table(database::LOG)?.retain_in(log_id.index.., |_, _| false)?;
+            tx.open_table(database::LOG)?.retain_in(from.., |_, _| false)?;
             Ok(())
         });
-        cut.await.map_err(write_error)?;
-        self.known().positions.truncate(log_id.index);
+        cut.await.map_err(io_error)?;
+        self.known().positions.truncate(from);
         Ok(())
     }
 
-    async fn purge(&mut self, log_id: LogId) -> Result<(), NodeError> {
+    async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
         let purged = self.database.write(move |tx| {
             database::put(tx, database::PURGED, &log_id)?;
             tx.open_table(database::LOG)?.retain_in(..=log_id.index, |_, _| false)?;
             Ok(())
         });
-        purged.await.map_err(write_error)?;
+        purged.await.map_err(io_error)?;
         self.known().positions.purge(log_id);
         Ok(())
     }

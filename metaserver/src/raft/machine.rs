@@ -2,23 +2,29 @@
 
 use super::batch::Batch;
 use super::database::{self, Database};
-use super::log::any;
+use super::log::io_error;
 use super::recent_changes::Ring;
-use super::snapshot_file::SnapshotFile;
 use super::snapshot_folder::Snapshots;
-use super::{Entry, LogId, Membership, Meta, NodeError, Types, check_level};
+use super::types::{Snapshot, SnapshotData};
+use super::{Entry, LogId, Membership, Meta, Types, check_level, entry_level};
 use anyhow::Context;
+use futures_util::{Stream, StreamExt};
 use levee_meta_state::{Change, Frozen, Outcome, State, Thing};
 use levee_proto::NodeId;
 use levee_proto::api::{Changes, Intent, StateMark};
 use levee_proto::meta_backup::Origin;
-use openraft::storage::RaftStateMachine;
-use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot, StorageIOError};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::type_config::alias::SnapshotMetaOf;
+use openraft::{EntryPayload, RaftSnapshotBuilder};
 use std::collections::BTreeMap;
 use std::future::Future;
+use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::watch;
 use uuid::Uuid;
+
+/// Entries that are applied before those who wait for a change are woken.
+const APPLIED_AT_ONCE: usize = 256;
 
 /// The state as this member has applied it. Others only read it.
 #[derive(Clone)]
@@ -253,34 +259,35 @@ const DAMAGED: &str = "the directory is damaged: restore a copy of it, or empty 
 `levee meta replace`";
 
 impl RaftStateMachine<Types> for Machine {
+    type SnapshotData = SnapshotData;
     type SnapshotBuilder = Builder;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId>, Membership), NodeError> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, Membership)> {
         let inner = self.shared.lock();
         Ok((inner.applied, inner.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Vec<Outcome>>, NodeError>
+    async fn apply<S>(&mut self, entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + Send,
     {
-        let mut answers = Vec::new();
-        {
-            let mut inner = self.shared.lock_mut();
-            for entry in entries {
-                if let EntryPayload::Normal(batch) = &entry.payload {
-                    check_level(batch.level, self.level)
-                        .map_err(|e| StorageIOError::apply(entry.log_id, any(e.into())))?;
-                }
-                let index = entry.log_id.index;
+        let mut groups = entries.ready_chunks(APPLIED_AT_ONCE);
+        while let Some(group) = groups.next().await {
+            let mut responses = Vec::new();
+            for item in group {
+                let (entry, responder) = item?;
+                check_level(entry_level(&entry), self.level).map_err(io_error)?;
+                let (index, mut inner) = (entry.log_id.index, self.shared.lock_mut());
                 let (outcomes, things) = inner.enter(entry);
                 self.shared.changes().note(index, things);
-                answers.push(outcomes);
+                responses.extend(responder.map(|responder| (responder, outcomes)));
+            }
+            self.shared.changed();
+            for (responder, outcomes) in responses {
+                responder.send(outcomes);
             }
         }
-        self.shared.changed();
-        Ok(answers)
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
@@ -293,29 +300,21 @@ impl RaftStateMachine<Types> for Machine {
         }
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotFile>, NodeError> {
-        let file = self.snapshots.receive().await;
-        file.map(Box::new).map_err(|e| StorageIOError::write_snapshot(None, any(e.into())).into())
-    }
-
-    async fn install_snapshot(&mut self, meta: &Meta, snapshot: Box<SnapshotFile>) -> Result<(), NodeError> {
-        let failed = |e| StorageIOError::write_snapshot(Some(meta.signature()), any(e));
+    async fn install_snapshot(&mut self, _: &SnapshotMetaOf<Types>, (meta, file): SnapshotData) -> io::Result<()> {
         // It was looked through before openraft heard of it: see `receive`.
-        let checked = snapshot.into_checked().context("a snapshot that was not checked");
-        let (state, path) = checked.map_err(failed)?;
-        let inner = Inner::at(meta, state);
-        check_level(inner.state.level(), self.level).map_err(|e| failed(e.into()))?;
-        self.snapshots.publish(&self.database, path, meta).await.map_err(failed)?;
+        let (state, path) = file.into_checked().context("a snapshot that was not checked").map_err(io_error)?;
+        let inner = Inner::at(&meta, state);
+        check_level(inner.state.level(), self.level).map_err(io_error)?;
+        self.snapshots.publish(&self.database, path, &meta).await.map_err(io_error)?;
         *self.shared.changes() = Ring::begin(meta.last_log_id.map_or(0, |id| id.index));
         *self.shared.lock_mut() = inner;
         self.shared.changed();
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<Types>>, NodeError> {
-        let failed = |e| StorageIOError::read_snapshot(None, any(e));
-        let newest = self.snapshots.newest(&self.database).await.map_err(failed)?;
-        Ok(newest.map(|(meta, file)| Snapshot { meta, snapshot: Box::new(file) }))
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
+        let newest = self.snapshots.newest(&self.database).await.map_err(io_error)?;
+        Ok(newest.map(|(meta, file)| meta.with_file(file)))
     }
 }
 
@@ -328,7 +327,9 @@ pub struct Builder {
 }
 
 impl RaftSnapshotBuilder<Types> for Builder {
-    async fn build_snapshot(&mut self) -> Result<Snapshot<Types>, NodeError> {
+    type SnapshotData = SnapshotData;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let meta = self.meta.clone();
         let build = async {
             let frozen = self.frozen.take().context("this snapshot was built already")?;
@@ -338,8 +339,8 @@ impl RaftSnapshotBuilder<Types> for Builder {
             self.snapshots.publish(&self.database, partial, &meta).await?;
             let newest = self.snapshots.newest(&self.database).await?;
             let (meta, file) = newest.context("the snapshot that was built is gone")?;
-            Ok(Snapshot { meta, snapshot: Box::new(file) })
+            anyhow::Ok(meta.with_file(file))
         };
-        build.await.map_err(|e| StorageIOError::write_snapshot(Some(meta.signature()), any(e)).into())
+        build.await.map_err(io_error)
     }
 }

@@ -1,8 +1,7 @@
-//! What members say to each other beside openraft's own messages, and how those that are large are packed.
+//! The messages between members that are not openraft's own types. Their JSON is that of all releases.
 
-use super::{FOLDER_HEADER, LEVEL_HEADER, LogId, Types};
+use super::{FOLDER_HEADER, LEVEL_HEADER, LogId, Meta, Vote};
 use axum::http::HeaderMap;
-use openraft::raft::InstallSnapshotRequest;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -15,6 +14,43 @@ pub struct Canvass {
     pub last: Option<LogId>,
 }
 
+#[derive(Debug, Serialize, Deserialize)]
+pub enum AppendResponse {
+    Success,
+    /// The follower accepted the entries up to this one.
+    PartialSuccess(Option<LogId>),
+    /// The follower lacks the entry that precedes them.
+    Conflict,
+    HigherVote(Vote),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SnapshotPiece {
+    pub vote: Vote,
+    pub meta: Meta,
+    pub offset: u64,
+    pub data: Vec<u8>,
+    /// Whether it is the last piece.
+    pub done: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct PieceResponse {
+    pub vote: Vote,
+}
+
+/// Asks the leader to send the snapshot again from its start.
+#[derive(Debug, Serialize)]
+pub enum PieceError {
+    SnapshotMismatch { expect: PieceId, got: PieceId },
+}
+
+#[derive(Debug, Serialize)]
+pub struct PieceId {
+    pub id: String,
+    pub offset: u64,
+}
+
 /// Directory and level that a message's headers name.
 pub(super) fn identity(headers: &HeaderMap) -> Option<(Uuid, u32)> {
     let text = |name: &str| headers.get(name)?.to_str().ok();
@@ -23,7 +59,7 @@ pub(super) fn identity(headers: &HeaderMap) -> Option<(Uuid, u32)> {
 
 /// Length of the JSON (4 bytes, little-endian), the JSON, then the data as it is: bytes as JSON numbers
 /// would be four times as large.
-pub(super) fn pack_snapshot(mut rpc: InstallSnapshotRequest<Types>) -> Result<Vec<u8>, serde_json::Error> {
+pub(super) fn pack_snapshot(mut rpc: SnapshotPiece) -> Result<Vec<u8>, serde_json::Error> {
     let data = std::mem::take(&mut rpc.data);
     let json = serde_json::to_vec(&rpc)?;
     let length = u32::try_from(json.len()).unwrap_or(u32::MAX);
@@ -31,10 +67,10 @@ pub(super) fn pack_snapshot(mut rpc: InstallSnapshotRequest<Types>) -> Result<Ve
 }
 
 /// The reverse; none if it is malformed.
-pub(super) fn unpack_snapshot(body: &[u8]) -> Option<InstallSnapshotRequest<Types>> {
+pub(super) fn unpack_snapshot(body: &[u8]) -> Option<SnapshotPiece> {
     let (length, rest) = body.split_first_chunk::<4>()?;
     let (json, data) = rest.split_at_checked(usize::try_from(u32::from_le_bytes(*length)).ok()?)?;
-    let mut rpc: InstallSnapshotRequest<Types> = serde_json::from_slice(json).ok()?;
+    let mut rpc: SnapshotPiece = serde_json::from_slice(json).ok()?;
     rpc.data = data.to_vec();
     Some(rpc)
 }

@@ -3,7 +3,7 @@
 //! A [`Batch`] of commands is one log entry; its response has one outcome per command. Members talk
 //! JSON over HTTP under `/raft`, on the same port as the API; each message says between whom, and from
 //! which directories, so that neither a wrong address nor a directory that was lost mixes promises up. What makes
-//! no sense does not reach openraft (`sense`, `gate`, `receive`).
+//! no sense does not reach openraft (`validate`, `gate`, `receive`).
 
 pub mod backup;
 mod barrier;
@@ -22,6 +22,7 @@ mod receive;
 mod recent_changes;
 mod refuse;
 mod routes;
+mod send_snapshot;
 mod snapshot_file;
 mod snapshot_folder;
 mod types;
@@ -42,22 +43,15 @@ pub use refuse::Refusals;
 pub use routes::{Local, router};
 pub use snapshot_file::SnapshotFile;
 pub use snapshot_folder::Snapshots;
-pub use types::{LogId, Membership, Meta, NodeError};
+pub use types::{Entry, LeaderId, LogId, Membership, Meta, Types, Vote};
 
 use crate::error::Error;
 use crate::limits::*;
 use levee_format::NEWER;
-use levee_meta_state::Outcome;
 use levee_proto::api::ProblemKind;
 use openraft::{Config, EntryPayload, SnapshotPolicy};
 
-openraft::declare_raft_types!(
-    /// What openraft is instantiated with.
-    pub Types: D = Batch, R = Vec<Outcome>, SnapshotData = SnapshotFile
-);
-
-pub type Raft = openraft::Raft<Types>;
-pub type Entry = openraft::Entry<Types>;
+pub type Raft = openraft::Raft<Types, Machine>;
 
 /// Header that names the member a Raft message is meant for: a wrong peer list must not mix up groups.
 pub const TO_HEADER: &str = "levee-member";
@@ -99,9 +93,10 @@ pub fn config(snapshot_every: u64) -> anyhow::Result<Config> {
         election_timeout_max: LEASE_MS,
         // See `election`.
         enable_elect: false,
+        // `Peer` reports a follower that has lost entries; if one gets past that check, the leader must not panic.
+        allow_log_reversion: Some(true),
         install_snapshot_timeout: SNAPSHOT_CHUNK_MS,
         max_payload_entries: MAX_ENTRIES_PER_MESSAGE,
-        snapshot_max_chunk_size: SNAPSHOT_CHUNK,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot_every),
         // A member that was away shortly catches up from the log rather than by a snapshot.
         max_in_snapshot_log_to_keep: snapshot_every / 4,

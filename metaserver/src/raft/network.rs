@@ -1,26 +1,28 @@
 //! Messages to the other members.
 
 use super::directory::Directory;
-use super::messages::{Canvass, identity, pack_snapshot};
+use super::messages::{AppendResponse, Canvass, PieceResponse, SnapshotPiece, identity, pack_snapshot};
+use super::send_snapshot::send_snapshot;
+use super::types::{Snapshot, SnapshotData};
 use super::validate::{Refusal, check_term, higher_vote};
-use super::{EXPECTED_HEADER, FOLDER_HEADER, FROM_HEADER, LEVEL_HEADER, LogId, TO_HEADER, Types};
+use super::{EXPECTED_HEADER, FOLDER_HEADER, FROM_HEADER, LEVEL_HEADER, LogId, TO_HEADER, Types, Vote};
 use crate::error::Error;
 use crate::limits::*;
 use levee_client::DaemonHttp;
 use levee_proto::api::{Hello, ProblemKind};
-use openraft::error::{InstallSnapshotError, NetworkError, RPCError, RaftError, RemoteError, Unreachable};
-use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse, VoteRequest,
-    VoteResponse,
-};
-use openraft::{AnyError, BasicNode, Vote};
+use openraft::BasicNode;
+use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest, VoteResponse};
 use reqwest::header::HeaderMap;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
 
-type Appended = AppendEntriesResponse<u64>;
-type Failure<E> = RPCError<u64, BasicNode, E>;
+pub(super) type Failure = RPCError<Types>;
+
+fn unreachable(why: impl ToString) -> Failure {
+    RPCError::Unreachable(Unreachable::from_string(why))
+}
 
 /// Makes connections to members.
 #[derive(Clone)]
@@ -118,16 +120,12 @@ impl Peer {
         }
     }
 
-    async fn call<T, E>(
+    async fn call<T: DeserializeOwned>(
         &self,
         path: &str,
         body: Result<Vec<u8>, serde_json::Error>,
         ttl: Duration,
-    ) -> Result<T, Failure<E>>
-    where
-        T: DeserializeOwned,
-        E: std::error::Error + DeserializeOwned,
-    {
+    ) -> Result<T, Failure> {
         let body = body.map_err(|e| NetworkError::new(&e))?;
         let sent = self.request(reqwest::Method::POST, path, ttl).body(body).send().await;
         let response = sent.map_err(|e| self.transport(e))?;
@@ -135,19 +133,20 @@ impl Peer {
         let known = self.recognise(response.headers());
         let bytes = whole(response).await.map_err(|e| match e {
             Some(error) => self.transport(error),
-            None => RPCError::Unreachable(Unreachable::from(AnyError::error("the answer is too long"))),
+            None => unreachable("the answer is too long"),
         })?;
         if !status.is_success() {
             self.directory.failed(self.target);
             let text: String = String::from_utf8_lossy(&bytes).chars().take(300).collect();
-            return Err(RPCError::Unreachable(Unreachable::from(AnyError::error(format!("{status}: {text}")))));
+            return Err(unreachable(format!("{status}: {text}")));
         }
-        known.map_err(|stranger| RPCError::Unreachable(Unreachable::new(&stranger)))?;
-        let answer: Result<T, E> = serde_json::from_slice(&bytes).map_err(|e| NetworkError::new(&e))?;
-        answer.map_err(|e| RPCError::RemoteError(RemoteError::new(self.target, e)))
+        known.map_err(unreachable)?;
+        // The form of the error differs between releases.
+        let answer: Result<T, serde_json::Value> = serde_json::from_slice(&bytes).map_err(|e| NetworkError::new(&e))?;
+        answer.map_err(unreachable)
     }
 
-    fn transport<E: std::error::Error>(&self, error: reqwest::Error) -> Failure<E> {
+    fn transport(&self, error: reqwest::Error) -> Failure {
         self.directory.failed(self.target);
         if error.is_connect() {
             RPCError::Unreachable(Unreachable::new(&error))
@@ -182,40 +181,47 @@ impl Peer {
     }
 
     /// An answer counts only if it can be one: openraft believes it.
-    fn sensible<T>(&self, checked: Result<T, Refusal>) -> Result<T, Unreachable> {
-        checked.map_err(|refusal| {
-            let why = format!("an answer of meta server {} was rejected: {refusal}", self.target);
-            Unreachable::from(AnyError::error(why))
-        })
+    fn sensible<T>(&self, checked: Result<T, Refusal>) -> Result<T, Failure> {
+        checked.map_err(|why| unreachable(format!("an answer of meta server {} was rejected: {why}", self.target)))
     }
 
     /// Answers what openraft may believe.
-    fn check_appended(&self, asked: &Asked, answer: Appended) -> Result<Appended, Refusal> {
+    fn check_appended(&self, asked: &Asked, answer: AppendResponse) -> Result<AppendResult<Types>, Refusal> {
         let senseless = |why: &str| Err(Refusal::Senseless(why.into()));
-        match answer {
-            AppendEntriesResponse::Success => self.now_holds(asked, asked.last),
-            AppendEntriesResponse::PartialSuccess(upto) if upto < asked.prev || upto > asked.last => {
+        let accepted = match (answer, asked.prev) {
+            (AppendResponse::Success, _) => asked.last,
+            (AppendResponse::PartialSuccess(upto), prev) if upto < prev || upto > asked.last => {
                 return senseless("it has taken what it was not sent");
             }
-            AppendEntriesResponse::PartialSuccess(upto) => self.now_holds(asked, upto),
-            AppendEntriesResponse::HigherVote(vote) => {
-                return higher_vote(vote, &asked.vote, self.target).map(AppendEntriesResponse::HigherVote);
+            (AppendResponse::PartialSuccess(upto), _) => upto,
+            (AppendResponse::HigherVote(vote), _) => {
+                return Ok(Err(AppendError::HigherVote(higher_vote(vote, &asked.vote, self.target)?)));
             }
-            AppendEntriesResponse::Conflict => match asked.prev {
-                None => return senseless("what begins a log follows nothing"),
-                Some(prev) if self.directory.held(self.target, &asked.vote, prev) => {
-                    let lost = format!(
-                        "meta server {} does not have entry {} of the log any more, which it had: was its directory \
-                         restored from an old copy? `levee meta replace {}` re-adds it",
-                        self.target, prev.index, self.target
-                    );
-                    self.directory.trouble(self.target, Some(lost.clone()));
-                    return senseless(&lost);
-                }
-                Some(_) => {}
-            },
+            (AppendResponse::Conflict, None) => return senseless("what begins a log follows nothing"),
+            (AppendResponse::Conflict, Some(prev)) if self.directory.held(self.target, &asked.vote, prev) => {
+                let lost = format!(
+                    "meta server {} does not have entry {} of the log any more, which it had: was its directory \
+                     restored from an old copy? `levee meta replace {}` re-adds it",
+                    self.target, prev.index, self.target
+                );
+                self.directory.trouble(self.target, Some(lost.clone()));
+                return senseless(&lost);
+            }
+            (AppendResponse::Conflict, Some(log_id)) => return Ok(Err(AppendError::Conflict { log_id, hint: None })),
+        };
+        self.now_holds(asked, accepted);
+        Ok(Ok(accepted))
+    }
+
+    /// Returns the member's vote, which is higher than that of the piece if it has refused it.
+    pub(super) async fn send_piece(&self, piece: SnapshotPiece, ttl: Duration) -> Result<Vote, Failure> {
+        let asked = Asked { vote: piece.vote, prev: None, last: piece.meta.last_log_id.filter(|_| piece.done) };
+        let PieceResponse { vote } = self.call("/raft/snapshot", pack_snapshot(piece), ttl).await?;
+        if vote > asked.vote {
+            return self.sensible(higher_vote(vote, &asked.vote, self.target));
         }
-        Ok(answer)
+        self.now_holds(&asked, asked.last);
+        Ok(vote)
     }
 
     fn now_holds(&self, asked: &Asked, upto: Option<LogId>) {
@@ -227,57 +233,48 @@ impl Peer {
 
 /// What is left of a message when its answer comes.
 struct Asked {
-    vote: Vote<u64>,
+    vote: Vote,
     prev: Option<LogId>,
     last: Option<LogId>,
 }
 
-impl RaftNetwork<Types> for Peer {
+impl RaftNetworkV2<Types> for Peer {
+    type SnapshotData = SnapshotData;
+
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<u64>, Failure<RaftError<u64>>> {
+    ) -> Result<AppendResult<Types>, Failure> {
         if self.directory.is_hushed() {
-            return Err(RPCError::Unreachable(Unreachable::from(AnyError::error(
-                "the leadership is being handed over",
-            ))));
+            return Err(unreachable("the leadership is being handed over"));
         }
-        let last = rpc.entries.last().map(|entry| entry.log_id).or(rpc.prev_log_id);
-        let asked = Asked { vote: rpc.vote, prev: rpc.prev_log_id, last };
+        let asked = Asked { vote: rpc.vote, prev: rpc.prev_log_id, last: rpc.last_log_id() };
         let answer = self.call("/raft/append", serde_json::to_vec(&rpc), option.hard_ttl()).await?;
-        Ok(self.sensible(self.check_appended(&asked, answer))?)
+        self.sensible(self.check_appended(&asked, answer))
     }
 
-    async fn install_snapshot(
+    async fn full_snapshot(
         &mut self,
-        rpc: InstallSnapshotRequest<Types>,
+        vote: Vote,
+        snapshot: Snapshot,
+        cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         option: RPCOption,
-    ) -> Result<InstallSnapshotResponse<u64>, Failure<RaftError<u64, InstallSnapshotError>>> {
-        let (last, done) = (rpc.meta.last_log_id, rpc.done);
-        let asked = Asked { vote: rpc.vote, prev: None, last };
-        let mut answer: InstallSnapshotResponse<u64> =
-            self.call("/raft/snapshot", pack_snapshot(rpc), option.hard_ttl()).await?;
-        if answer.vote > asked.vote {
-            answer.vote = self.sensible(higher_vote(answer.vote, &asked.vote, self.target))?;
-        } else {
-            self.now_holds(&asked, asked.last.filter(|_| done));
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        tokio::select! {
+            closed = cancel => Err(closed.into()),
+            sent = send_snapshot(self, vote, snapshot.snapshot, option.hard_ttl()) => sent.map(SnapshotResponse::new),
         }
-        Ok(answer)
     }
 
-    async fn vote(
-        &mut self,
-        rpc: VoteRequest<u64>,
-        option: RPCOption,
-    ) -> Result<VoteResponse<u64>, Failure<RaftError<u64>>> {
+    async fn vote(&mut self, rpc: VoteRequest<Types>, option: RPCOption) -> Result<VoteResponse<Types>, Failure> {
         let asked = rpc.vote;
-        let answer: VoteResponse<u64> = self.call("/raft/vote", serde_json::to_vec(&rpc), option.hard_ttl()).await?;
+        let answer: VoteResponse<Types> = self.call("/raft/vote", serde_json::to_vec(&rpc), option.hard_ttl()).await?;
         self.sensible(check_term(answer.vote.leader_id.term, Some(asked.leader_id.term)))?;
         Ok(answer)
     }
 
-    fn backoff(&self) -> Backoff {
-        Backoff::new(std::iter::repeat(UNREACHABLE_PAUSE))
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(std::iter::repeat(UNREACHABLE_PAUSE)))
     }
 }

@@ -2,8 +2,7 @@
 //!
 //! Entries of one leader are consecutive, so it is enough to remember where each leader's begin.
 
-use super::LogId;
-use openraft::CommittedLeaderId;
+use super::{LeaderId, LogId};
 use std::collections::BTreeMap;
 
 /// The ids of the entries of one member's log.
@@ -12,7 +11,7 @@ pub struct Positions {
     /// The last entry that is not kept any more.
     purged: Option<LogId>,
     /// The first index of each leader's entries.
-    begins: BTreeMap<u64, CommittedLeaderId<u64>>,
+    begins: BTreeMap<u64, LeaderId>,
     last: Option<u64>,
 }
 
@@ -66,7 +65,7 @@ mod tests {
     use super::*;
 
     fn id(term: u64, index: u64) -> LogId {
-        LogId::new(CommittedLeaderId::new(term, 1), index)
+        crate::raft::types::log_id(term, 1, index)
     }
 
     /// What the log of these ids is compared with: a plain list.

@@ -3,6 +3,7 @@
 //! While one entry is being committed the next one fills: a commit costs a flush on a majority of the
 //! members, and sharing it is what makes thousands of small requests a second possible.
 
+use super::Types;
 use super::{Batch, Raft, Replicated};
 use crate::clock::{self, now_ms};
 use crate::error::unavailable;
@@ -11,6 +12,8 @@ use crate::origin::Origin;
 use crate::traffic::counts::Histogram;
 use levee_meta_state::{Change, Command, Outcome, State};
 use levee_proto::api::{Problem, ProblemKind};
+use openraft::errors::{ClientWriteError, ForwardReason, RaftError};
+use openraft::rt::WatchReceiver;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
@@ -114,8 +117,8 @@ async fn collect(raft: Raft, mut waiting: mpsc::Receiver<Waiting>, counts: Arc<C
         let batch = stamps.batch(commands, at_ms);
         // Giving up the wait does not take the entry back, it lets those behind it have their turn.
         let begun = Instant::now();
-        let outcomes = match tokio::time::timeout(COMMIT_WAIT, raft.client_write(batch)).await {
-            Ok(Ok(response)) => Ok(response.data),
+        let outcomes = match tokio::time::timeout(COMMIT_WAIT, write(&raft, batch)).await {
+            Ok(Ok(outcomes)) => Ok(outcomes),
             Ok(Err(error)) => {
                 tracing::debug!("a proposal failed: {error}");
                 Err(unavailable("the meta servers are choosing a leader"))
@@ -130,10 +133,25 @@ async fn collect(raft: Raft, mut waiting: mpsc::Receiver<Waiting>, counts: Arc<C
     }
 }
 
+/// A leader refuses entries while no majority has answered it within the lease. Such an entry was not appended, so it
+/// is proposed again.
+async fn write(raft: &Raft, batch: Batch) -> Result<Vec<Outcome>, RaftError<Types, ClientWriteError<Types>>> {
+    loop {
+        match raft.client_write(batch.clone()).await {
+            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(refusal)))
+                if refusal.reason == ForwardReason::LeaseExpired =>
+            {
+                tokio::time::sleep(LEADER_RETRY).await
+            }
+            written => return written.map(|response| response.data),
+        }
+    }
+}
+
 /// A new leader compares its clock with the state only after it has applied the entries of earlier terms.
 async fn catch_up(raft: &Raft) {
     let mut metrics = raft.metrics();
-    let applied = metrics.wait_for(|m| {
+    let applied = metrics.wait_until(|m| {
         m.current_leader != Some(m.id) || m.last_applied.is_some_and(|id| id.leader_id.term == m.current_term)
     });
     // Without a majority, the proposal fails anyway.

@@ -4,14 +4,13 @@
 //! member for as far as the snapshot says before its content was looked at.
 
 use super::gate::Gate;
+use super::messages::{PieceError, PieceId, PieceResponse, SnapshotPiece};
 use super::snapshot_file::SnapshotFile;
 use super::snapshot_folder::Snapshots;
 use super::validate::Refusal;
 use super::{Meta, Types};
 use crate::limits::{MAX_SNAPSHOT, MAX_SNAPSHOT_PIECE};
-use openraft::SnapshotSegmentId;
-use openraft::error::{InstallSnapshotError, RaftError, SnapshotMismatch};
-use openraft::raft::{InstallSnapshotRequest, InstallSnapshotResponse};
+use openraft::errors::RaftError;
 use std::io::SeekFrom;
 use std::sync::Arc;
 use tokio::io::{AsyncSeekExt, AsyncWriteExt};
@@ -33,17 +32,17 @@ struct Arriving {
     length: u64,
 }
 
-type Answer = Result<InstallSnapshotResponse<u64>, RaftError<u64, InstallSnapshotError>>;
+type Answer = Result<PieceResponse, RaftError<Types, PieceError>>;
 
 impl Receiver {
     pub fn new(gate: Gate, snapshots: Snapshots, level: u32) -> Receiver {
         Receiver { gate, snapshots, level, under_way: Arc::default() }
     }
 
-    pub async fn piece(&self, mut rpc: InstallSnapshotRequest<Types>) -> Result<Answer, Refusal> {
+    pub async fn piece(&self, mut rpc: SnapshotPiece) -> Result<Answer, Refusal> {
         check_piece(&rpc)?;
         if let Some(vote) = self.gate.check_snapshot(&rpc).await? {
-            return Ok(Ok(InstallSnapshotResponse { vote }));
+            return Ok(Ok(PieceResponse { vote }));
         }
         let vote = rpc.vote;
         let data = std::mem::take(&mut rpc.data);
@@ -52,19 +51,19 @@ impl Receiver {
             Some(arriving) if arriving.meta == rpc.meta && rpc.offset <= arriving.length => arriving,
             other if rpc.offset > 0 => {
                 *under_way = other;
-                return Ok(Err(RaftError::APIError(InstallSnapshotError::SnapshotMismatch(from_the_start(&rpc)))));
+                return Ok(Err(RaftError::APIError(from_the_start(&rpc))));
             }
             _ => Arriving { meta: rpc.meta.clone(), file: self.snapshots.receive().await.map_err(unable)?, length: 0 },
         };
         let arriving = arriving.add(rpc.offset, &data).await.map_err(unable)?;
         if !rpc.done {
             *under_way = Some(arriving);
-            return Ok(Ok(InstallSnapshotResponse { vote }));
+            return Ok(Ok(PieceResponse { vote }));
         }
         drop(under_way);
         let file = self.whole(arriving).await?;
         let vote = self.gate.install(rpc, file).await?;
-        Ok(Ok(InstallSnapshotResponse { vote }))
+        Ok(Ok(PieceResponse { vote }))
     }
 
     /// Checks all of it, and that this member understands it.
@@ -96,7 +95,7 @@ impl Arriving {
     }
 }
 
-fn check_piece(rpc: &InstallSnapshotRequest<Types>) -> Result<(), Refusal> {
+fn check_piece(rpc: &SnapshotPiece) -> Result<(), Refusal> {
     let length = rpc.data.len() as u64;
     let fits = length <= MAX_SNAPSHOT_PIECE && rpc.offset <= MAX_SNAPSHOT - length && (rpc.done || length > 0);
     let why = || Refusal::Senseless(format!("{length} bytes at {} are no piece of a snapshot", rpc.offset));
@@ -107,7 +106,7 @@ fn unable(error: impl std::fmt::Display) -> Refusal {
     Refusal::Unable(format!("a snapshot cannot be received: {error}"))
 }
 
-fn from_the_start(rpc: &InstallSnapshotRequest<Types>) -> SnapshotMismatch {
-    let at = |offset| SnapshotSegmentId { id: rpc.meta.snapshot_id.clone(), offset };
-    SnapshotMismatch { expect: at(0), got: at(rpc.offset) }
+fn from_the_start(rpc: &SnapshotPiece) -> PieceError {
+    let at = |offset| PieceId { id: rpc.meta.snapshot_id.clone(), offset };
+    PieceError::SnapshotMismatch { expect: at(0), got: at(rpc.offset) }
 }

@@ -7,7 +7,7 @@ use super::refuse::Refusals;
 use super::validate::Refusal;
 use super::{
     Barrier, Contact, Directory, EXPECTED_HEADER, FOLDER_HEADER, FROM_HEADER, LEVEL_HEADER, LogStore, Raft, Replicated,
-    TO_HEADER, Types,
+    TO_HEADER, Types, Vote,
 };
 use crate::error::Error;
 use crate::limits::{LEASE_MS, MAX_RAFT_BODY};
@@ -20,8 +20,8 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use levee_proto::api::{Hello, ProblemKind};
-use openraft::Vote;
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
+use openraft::rt::WatchReceiver;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
@@ -114,7 +114,7 @@ fn parse<T: DeserializeOwned>(body: Body) -> Result<T, Error> {
 }
 
 /// Leaders and candidates speak for themselves. Earlier versions do not say who they are.
-fn in_own_name(headers: &HeaderMap, vote: &Vote<u64>) -> Result<(), Error> {
+fn in_own_name(headers: &HeaderMap, vote: &Vote) -> Result<(), Error> {
     let from = headers.get(FROM_HEADER).and_then(|from| from.to_str().ok()?.parse::<u64>().ok());
     match from {
         Some(from) if from != vote.leader_id.node_id => Err(Error::new(
@@ -140,7 +140,7 @@ async fn append(State(local): State<Local>, headers: HeaderMap, body: Body) -> R
 }
 
 async fn vote(State(local): State<Local>, headers: HeaderMap, body: Body) -> Result<Response, Error> {
-    let rpc: VoteRequest<u64> = parse(body)?;
+    let rpc: VoteRequest<Types> = parse(body)?;
     in_own_name(&headers, &rpc.vote)?;
     told(&local, local.gate.vote(rpc).await).await
 }
@@ -154,7 +154,7 @@ async fn snapshot(State(local): State<Local>, headers: HeaderMap, body: Body) ->
 
 /// For a member that answers a read itself. One that leads asks nobody else.
 async fn read_index(State(local): State<Local>) -> Result<Json<u64>, Error> {
-    if local.raft.metrics().borrow().current_leader != Some(local.directory.own.id) {
+    if local.raft.metrics().borrow_watched().current_leader != Some(local.directory.own.id) {
         return Err(Error::new(ProblemKind::Unavailable, "this member does not lead"));
     }
     Ok(Json(local.barrier.pass().await?))
@@ -165,12 +165,12 @@ async fn stand(State(local): State<Local>) -> Result<Json<()>, Error> {
     if local.contact.silence() < Duration::from_millis(LEASE_MS) {
         return Err(Error::new(ProblemKind::Conflict, "this member hears a leader"));
     }
-    let stood = local.raft.trigger().elect().await;
+    let stood = local.raft.trigger().elect(false).await;
     stood.map(Json).map_err(|fatal| Error::new(ProblemKind::Internal, fatal.to_string()))
 }
 
 async fn canvass(State(local): State<Local>) -> Json<Canvass> {
-    let leads = local.raft.metrics().borrow().state == openraft::ServerState::Leader;
+    let leads = local.raft.metrics().borrow_watched().state == openraft::ServerState::Leader;
     let silent = !leads && local.contact.silence() >= Duration::from_millis(LEASE_MS);
     Json(Canvass { silent, last: local.log.last() })
 }
@@ -178,7 +178,7 @@ async fn canvass(State(local): State<Local>) -> Json<Canvass> {
 async fn hello(State(local): State<Local>) -> Json<Hello> {
     let own = local.directory.own;
     let membership = local.replicated.membership();
-    let leader = local.raft.metrics().borrow().current_leader;
+    let leader = local.raft.metrics().borrow_watched().current_leader;
     let hears = leader == Some(own.id) || local.contact.silence() < Duration::from_millis(LEASE_MS);
     Json(Hello {
         id: own.id,

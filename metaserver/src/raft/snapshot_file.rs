@@ -26,7 +26,7 @@ const MAX_META: u32 = 1 << 20;
 const LEVEL: i32 = 1;
 const BUFFER: usize = 1 << 20;
 
-/// A snapshot's file, as openraft reads and writes it.
+/// A snapshot's file, as it is sent and received.
 pub struct SnapshotFile {
     file: tokio::fs::File,
     path: PathBuf,

@@ -152,7 +152,7 @@ mod tests {
 
     /// A snapshot of a state that no other index has.
     fn meta_at(index: u64) -> Meta {
-        let last = crate::raft::LogId::new(openraft::CommittedLeaderId::new(1, 1), index);
+        let last = crate::raft::types::log_id(1, 1, index);
         Meta { last_log_id: Some(last), ..meta(&format!("1-1-{index}")) }
     }
 

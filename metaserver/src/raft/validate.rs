@@ -6,11 +6,12 @@
 //! not asked here, because one that was away for long has to follow, and to vote for, members that were taken in
 //! meanwhile.
 
+use super::messages::SnapshotPiece;
 use super::positions::Positions;
-use super::{Entry, LogId, Meta, Types, entry_level};
+use super::{Entry, LogId, Meta, Types, Vote, entry_level};
 use levee_meta_state::{Change, Command};
-use openraft::raft::{AppendEntriesRequest, InstallSnapshotRequest, VoteRequest};
-use openraft::{BasicNode, EntryPayload, Membership, Vote};
+use openraft::raft::{AppendEntriesRequest, VoteRequest};
+use openraft::{BasicNode, EntryPayload, Membership};
 use std::fmt;
 
 /// How far a term may be ahead of the one that this member knows: elections of half a year, one a second.
@@ -67,7 +68,7 @@ pub struct Standing {
     pub own: u64,
     /// The newest level that it knows.
     pub level: u32,
-    pub vote: Vote<u64>,
+    pub vote: Vote,
     pub committed: Option<LogId>,
     /// Up to where the leader of this vote has said that the log is its own.
     pub agreed: Option<LogId>,
@@ -76,27 +77,27 @@ pub struct Standing {
 
 impl Standing {
     /// An entry up to here is not another one, whatever is said.
-    fn settled(&self, vote: &Vote<u64>) -> Option<u64> {
+    fn settled(&self, vote: &Vote) -> Option<u64> {
         let index = |id: Option<LogId>| id.map(|id| id.index);
         index(self.agreed_with(vote)).max(index(self.committed))
     }
 
-    fn agreed_with(&self, vote: &Vote<u64>) -> Option<LogId> {
+    fn agreed_with(&self, vote: &Vote) -> Option<LogId> {
         self.agreed.filter(|_| vote.leader_id == self.vote.leader_id)
     }
 
     /// A message that only counts if it is of a leader, or would-be leader, with this vote.
-    fn check_vote(&self, vote: &Vote<u64>, committed: bool) -> Verdict {
+    fn check_vote(&self, vote: &Vote, committed: bool) -> Verdict {
         require(vote.committed == committed, || {
             format!("a vote that is {}of a leader", if committed { "not " } else { "" })
         })?;
         require(vote.leader_id.node_id != self.own, || "it is said in this member's own name".into())?;
         require(vote.leader_id.node_id > 0 && vote.leader_id.term > 0, || format!("nobody has the vote {vote}"))?;
-        let fresh = self.vote == Vote::default() && self.log.last().is_none();
+        let fresh = self.vote.leader_id.term == 0 && self.log.last().is_none();
         check_term(vote.leader_id.term, if fresh { None } else { Some(self.vote.leader_id.term) })
     }
 
-    pub fn check_vote_request(&self, rpc: &VoteRequest<u64>) -> Verdict {
+    pub fn check_vote_request(&self, rpc: &VoteRequest<Types>) -> Verdict {
         self.check_vote(&rpc.vote, false)?;
         let Some(last) = rpc.last_log_id else { return Ok(()) };
         check_id(last)?;
@@ -161,7 +162,7 @@ impl Standing {
     }
 
     /// All that a piece of a snapshot says, but for the data.
-    pub fn check_snapshot(&self, rpc: &InstallSnapshotRequest<Types>) -> Verdict {
+    pub fn check_snapshot(&self, rpc: &SnapshotPiece) -> Verdict {
         self.check_vote(&rpc.vote, true)?;
         let last = check_meta(&rpc.meta)?;
         require(last.leader_id <= rpc.vote.leader_id, || {
@@ -184,7 +185,7 @@ impl Standing {
 /// A higher one in the leader's own name is one that it does not remember: an old copy of its directory was put back,
 /// or somebody else has asked in its name. It must not lead in a term that it may have led in before, and the member
 /// follows nobody below that term: so it gives up as if the member stood in the next one.
-pub fn higher_vote(answer: Vote<u64>, asked: &Vote<u64>, member: u64) -> Result<Vote<u64>, Refusal> {
+pub fn higher_vote(answer: Vote, asked: &Vote, member: u64) -> Result<Vote, Refusal> {
     check_term(answer.leader_id.term, Some(asked.leader_id.term))?;
     require(answer > *asked, || format!("the vote {answer} is said to be higher than {asked}"))?;
     if answer.leader_id.node_id == asked.leader_id.node_id {

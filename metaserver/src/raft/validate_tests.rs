@@ -2,14 +2,15 @@
 
 use super::*;
 use crate::raft::Batch;
+use crate::raft::types::log_id;
 use levee_meta_state::{LEVEL, SetLevel};
-use openraft::{CommittedLeaderId, StoredMembership};
+use openraft::StoredMembership;
 use std::collections::{BTreeMap, BTreeSet};
 
 const OWN: u64 = 2;
 
 fn id(term: u64, index: u64) -> LogId {
-    LogId::new(CommittedLeaderId::new(term, 1), index)
+    log_id(term, 1, index)
 }
 
 /// Member 2 follows member 1 in term 5: entries 3 to 10 are kept, those up to 7 are committed, and up to 9 the leader
@@ -21,7 +22,7 @@ fn standing() -> Standing {
     Standing { own: OWN, level: LEVEL, vote, committed: Some(id(4, 7)), agreed: Some(id(4, 9)), log }
 }
 
-fn batch(level: u32, at_ms: u64) -> EntryPayload<Types> {
+fn batch(level: u32, at_ms: u64) -> EntryPayload<Batch, Membership<u64, BasicNode>> {
     EntryPayload::Normal(Batch { level, at_ms, commands: Vec::new() })
 }
 
@@ -56,7 +57,7 @@ fn what_a_leader_says_is_taken() {
     assert_eq!(taken(&append(Some(id(4, 9)), &[id(5, 10)], Some(id(5, 10)))), Some(id(5, 10)));
     // What is not kept any more, or was sent before.
     assert_eq!(taken(&append(Some(id(1, 1)), &[id(1, 2), id(1, 3)], Some(id(1, 1)))), Some(id(4, 9)));
-    assert_eq!(taken(&append(None, &[LogId::new(CommittedLeaderId::new(0, 0), 0)], None)), Some(id(4, 9)));
+    assert_eq!(taken(&append(None, &[log_id(0, 0, 0)], None)), Some(id(4, 9)));
     // A member that lags hears how far the others are.
     assert_eq!(taken(&append(Some(id(4, 9)), &[], Some(id(5, 70)))), Some(id(4, 9)));
 }
@@ -70,7 +71,7 @@ fn a_later_leader_may_not_agree_with_what_was_not_committed() {
     assert_eq!(taken(&later(Some(id(4, 7)), &[id(4, 8), id(5, 9)], Some(id(4, 8)))), Some(id(5, 9)));
     assert_eq!(taken(&later(Some(id(5, 8)), &[], None)), None);
     // It probes before entries of ours that are others' there.
-    let rpc = later(Some(id(4, 7)), &[], Some(LogId::new(CommittedLeaderId::new(4, 3), 9)));
+    let rpc = later(Some(id(4, 7)), &[], Some(log_id(4, 3, 9)));
     assert_eq!(taken(&rpc), Some(id(4, 7)));
     let why = refused(&later(Some(id(3, 7)), &[], None));
     assert!(why.contains("what was agreed on"), "{why}");
@@ -129,7 +130,7 @@ fn votes_are_bounded_and_nobody_speaks_for_this_member() {
     assert!(!asks(Vote::new(6, 3), Some(id(5, u64::MAX))));
     // One that knows of no term yet is taken into a group of any.
     let fresh =
-        Standing { vote: Vote::default(), committed: None, agreed: None, log: Positions::default(), ..standing() };
+        Standing { vote: Vote::new(0, OWN), committed: None, agreed: None, log: Positions::default(), ..standing() };
     assert!(
         fresh
             .check_append(&AppendEntriesRequest { vote: Vote::new_committed(1 << 40, 1), ..append(None, &[], None) })
@@ -185,7 +186,7 @@ fn snapshots_fit_to_the_log_and_are_called_like_files() {
         let membership = StoredMembership::new(Some(id(1, 2)), members(&[&[1, 2, 3]], &[(1, "a"), (2, "b"), (3, "c")]));
         let meta = Meta { last_log_id: last, last_membership: membership, snapshot_id: name.into() };
         let vote = Vote::new_committed(5, 1);
-        standing().check_snapshot(&InstallSnapshotRequest { vote, meta, offset: 0, data: Vec::new(), done: true })
+        standing().check_snapshot(&SnapshotPiece { vote, meta, offset: 0, data: Vec::new(), done: true })
     };
     for last in [id(1, 2), id(4, 7), id(4, 9), id(5, 9), id(5, 4000)] {
         assert_eq!(piece(Some(last), "5-1-4000"), Ok(()), "{last}");

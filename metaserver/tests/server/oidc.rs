@@ -3,10 +3,13 @@
 use crate::common::*;
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
-use jsonwebtoken::{Algorithm, EncodingKey, Header, encode, get_current_timestamp};
+use jsonwebtoken::get_current_timestamp;
 use levee_proto::api::{ProblemKind, Role, Session};
 use levee_trust::Founder;
 use rcgen::KeyPair;
+use ring::hmac;
+use ring::rand::SystemRandom;
+use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
 use serde_json::{Value, json};
 
 fn claims() -> Value {
@@ -15,8 +18,15 @@ fn claims() -> Value {
     json!({ "iss": "https://id.example", "aud": "levee", "sub": "zoë", "exp": expires, "groups": groups })
 }
 
+fn token<S: AsRef<[u8]>>(algorithm: &str, claims: &Value, sign: impl FnOnce(&[u8]) -> S) -> String {
+    let message = [&json!({ "alg": algorithm }), claims].map(|part| BASE64.encode(part.to_string())).join(".");
+    format!("{message}.{}", BASE64.encode(sign(message.as_bytes())))
+}
+
 fn signed(key: &KeyPair, claims: &Value) -> String {
-    encode(&Header::new(Algorithm::ES256), claims, &EncodingKey::from_ec_der(&key.serialize_der())).unwrap()
+    let random = SystemRandom::new();
+    let key = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &key.serialize_der(), &random).unwrap();
+    token("ES256", claims, |message| key.sign(&random, message).unwrap())
 }
 
 fn jwk(key: &KeyPair) -> Value {
@@ -34,8 +44,10 @@ fn wrong_tokens(key: &KeyPair) -> Vec<String> {
     };
     let others = [
         signed(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), &claims()),
-        encode(&Header::new(Algorithm::HS256), &claims(), &EncodingKey::from_secret(key.public_key_raw())).unwrap(),
-        format!("{}.{}.", BASE64.encode(r#"{"alg":"none"}"#), BASE64.encode(claims().to_string())),
+        token("HS256", &claims(), |message| {
+            hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key.public_key_raw()), message)
+        }),
+        token("none", &claims(), |_| []),
     ];
     changes.as_object().unwrap().iter().map(changed).chain(others).collect()
 }

@@ -39,7 +39,7 @@ fn apply(front: &mut FrontEnd, model: &File, label: &str, request: &str) -> Resu
     let mut data = vec![0; len as usize];
     let operation = match kind {
         "write" => {
-            for (at, sector) in (offset..).step_by(SECTOR).zip(data.chunks_exact_mut(SECTOR)) {
+            for (at, sector) in (offset..).step_by(SECTOR).zip(data.as_chunks_mut::<SECTOR>().0) {
                 sector.copy_from_slice(format!("{:.<SECTOR$.SECTOR$}", format!("{label} at {at}")).as_bytes());
             }
             front.put_data(tag, 0, &data);

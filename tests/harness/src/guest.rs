@@ -126,8 +126,8 @@ impl Guest {
     pub fn check(&mut self, offset: u64, len: u64) {
         for at in (offset..offset + len).step_by(REQUEST) {
             let read = self.read(at, REQUEST);
-            for (block, found) in (at / BLOCK as u64..).zip(read.chunks_exact(BLOCK)) {
-                assert!(found == pattern(block), "block {block} reads as {:?}...", &found[..16]);
+            for (block, found) in (at / BLOCK as u64..).zip(read.as_chunks::<BLOCK>().0) {
+                assert!(*found == pattern(block), "block {block} reads as {:?}...", &found[..16]);
             }
         }
     }

@@ -64,7 +64,7 @@ fn main() -> anyhow::Result<()> {
 
 fn list(header: &[&str], rows: impl Iterator<Item = Vec<String>>) {
     let mut table = Table::new();
-    table.load_preset(presets::NOTHING).set_header(header.to_vec());
+    table.load_style(presets::NOTHING).set_header(header.to_vec());
     rows.for_each(|row| {
         table.add_row(row);
     });

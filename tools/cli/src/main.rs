@@ -23,6 +23,7 @@ mod values;
 
 use clap::error::ErrorKind::{DisplayHelp, DisplayHelpOnMissingArgumentOrSubcommand};
 use clap::{CommandFactory, FromArgMatches};
+use levee_features as _;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {

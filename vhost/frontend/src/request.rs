@@ -122,7 +122,7 @@ impl Operation {
 }
 
 /// The descriptors of one request.
-pub type Chain = SmallVec<[Descriptor; MAX_PIECES + 2]>;
+pub type Chain = SmallVec<Descriptor, { MAX_PIECES + 2 }>;
 
 /// Cuts `len` bytes into about `pieces` pieces of whole sectors.
 fn split(len: usize, pieces: usize, mut each: impl FnMut(usize, usize)) {

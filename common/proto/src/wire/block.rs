@@ -64,13 +64,13 @@ pub fn mix(mut x: u64) -> u64 {
 
 /// CRC-32C of each block of a write, in order, as little-endian words. Up to 128 KiB they need no allocation.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Crcs(pub(super) SmallVec<[u8; 128]>);
+pub struct Crcs(pub(super) SmallVec<u8, 128>);
 
 /// A derived one would copy byte by byte.
 impl Clone for Crcs {
     #[inline]
     fn clone(&self) -> Crcs {
-        Crcs(SmallVec::from_slice(&self.0))
+        Crcs::copy_of(&self.0)
     }
 }
 
@@ -85,7 +85,7 @@ impl Crcs {
 
     /// Adds the checksums of those whole blocks of `data` that have none yet.
     pub fn extend_to(&mut self, data: &[u8]) {
-        for block in data.chunks_exact(BLOCK_SIZE).skip(self.len()) {
+        for block in data.as_chunks::<BLOCK_SIZE>().0.iter().skip(self.len()) {
             self.push(levee_checksum::checksum(block));
         }
     }
@@ -93,7 +93,7 @@ impl Crcs {
     /// Adds the checksum of the next block.
     #[inline]
     pub fn push(&mut self, crc: u32) {
-        self.0.extend_from_slice(&crc.to_le_bytes());
+        self.0.extend_from_slice_copy(&crc.to_le_bytes());
     }
 
     /// No blocks of data.
@@ -102,9 +102,16 @@ impl Crcs {
         Crcs(SmallVec::new())
     }
 
+    #[inline]
+    pub(super) fn copy_of(words: &[u8]) -> Crcs {
+        let mut crcs = Crcs::none();
+        crcs.0.extend_from_slice_copy(words);
+        crcs
+    }
+
     /// Copies little-endian words; `None` if they are not whole.
     pub fn from_le_bytes(words: &[u8]) -> Option<Crcs> {
-        words.len().is_multiple_of(4).then(|| Crcs(SmallVec::from_slice(words)))
+        words.len().is_multiple_of(4).then(|| Crcs::copy_of(words))
     }
 
     /// The little-endian words.
@@ -131,7 +138,7 @@ impl Crcs {
 
     /// The checksums in block order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = u32> + '_ {
-        self.0.chunks_exact(4).map(|w| u32::from_le_bytes([w[0], w[1], w[2], w[3]]))
+        self.0.as_chunks::<4>().0.iter().map(|word| u32::from_le_bytes(*word))
     }
 
     /// The checksum of the `i`th block.
@@ -144,6 +151,6 @@ impl Crcs {
     /// Whether `data` is exactly these blocks.
     pub fn verify(&self, data: &[u8]) -> bool {
         data.len() == self.len() * BLOCK_SIZE
-            && data.chunks_exact(BLOCK_SIZE).zip(self.iter()).all(|(b, c)| levee_checksum::checksum(b) == c)
+            && data.as_chunks::<BLOCK_SIZE>().0.iter().zip(self.iter()).all(|(b, c)| levee_checksum::checksum(b) == c)
     }
 }

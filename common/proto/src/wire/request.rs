@@ -364,7 +364,7 @@ impl Request {
         if i.0.len() != blocks * 4 || data_len != blocks * BLOCK_SIZE {
             return Err(Malformed("length of write"));
         }
-        Ok(Request::Write { target, kind, version, seq, block, count, crcs: Crcs(smallvec::SmallVec::from_slice(i.0)) })
+        Ok(Request::Write { target, kind, version, seq, block, count, crcs: Crcs::copy_of(i.0) })
     }
 
     fn decode_repair(mut i: In, data_len: usize) -> Decoded<Request> {

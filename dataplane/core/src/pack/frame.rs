@@ -97,7 +97,7 @@ impl Encoder {
             return;
         }
         self.raw_frames += 1;
-        for (tag, block) in tags.zip(data.chunks_exact(BLOCK_SIZE)) {
+        for (tag, block) in tags.zip(data.as_chunks::<BLOCK_SIZE>().0) {
             out.extend_from_slice(&tag);
             out.extend_from_slice(block);
         }

@@ -111,7 +111,7 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
         if names_twice(&entries) {
             return refuse(reply, Status::Invalid, "entry that is named twice");
         }
-        let blocks = data.chunks_exact(levee_proto::BLOCK_SIZE);
+        let blocks = data.as_chunks::<{ levee_proto::BLOCK_SIZE }>().0.iter();
         let stated = entries.iter().filter(|e| e.kind == BlockKind::Data);
         if !blocks.zip(stated).all(|(b, e)| levee_checksum::checksum(b) == e.crc) {
             return refuse(reply, Status::BadChecksum, "data does not match its checksum");

@@ -51,7 +51,7 @@ pub(crate) enum Content {
 impl Content {
     /// What an answer says of each of its blocks. The answer has been found intact.
     pub(crate) fn of(entries: &[BlockEntry], data: &[u8]) -> Vec<Content> {
-        let mut data = data.chunks_exact(BLOCK_SIZE);
+        let mut data = data.as_chunks::<BLOCK_SIZE>().0.iter().map(|block| block.as_slice());
         let content = |e: &BlockEntry| match e.kind {
             BlockKind::Absent => Content::Absent,
             BlockKind::Zero => Content::Zero,

@@ -138,7 +138,7 @@ impl Loader {
         } else {
             self.index.insert(part.replica, ledger);
         }
-        self.open = Some(chunk).filter(|_| whole && part.more_follows);
+        self.open = (whole && part.more_follows).then_some(chunk);
         if whole && !part.more_follows {
             self.with_entries.insert(chunk);
         }

@@ -354,7 +354,7 @@ impl<'a> Check<'a> {
     }
 
     fn take_stored(&mut self, buf: Bytes) {
-        for stored in buf.chunks_exact(BLOCK) {
+        for stored in buf.as_chunks::<BLOCK>().0 {
             let Some(e) = self.next() else { break };
             if levee_checksum::checksum(stored) != e.crc && !crate::mutant!("stored checksums ignored") {
                 crate::reached!("stored block is corrupt");

@@ -126,7 +126,7 @@ impl Root {
             && raw.disk_uuid == g.disk_uuid
             && raw.shard.get() == g.shard
             && raw.crc.get() == crc32c::crc32c_append(crc_before_last_word(raw.as_bytes()), list);
-        let segments: Vec<u32> = list.chunks_exact(4).map(|w| u32::from_le_bytes([w[0], w[1], w[2], w[3]])).collect();
+        let segments: Vec<u32> = list.as_chunks::<4>().0.iter().map(|word| u32::from_le_bytes(*word)).collect();
         let in_bounds = raw.segment.get() < g.segments
             && raw.offset.get() <= g.segment_size
             && (raw.offset.get() as usize).is_multiple_of(BLOCK)

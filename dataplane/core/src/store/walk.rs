@@ -144,7 +144,7 @@ impl<'a, D: Disk> Window<'a, D> {
             return true;
         }
         let data = self.get(batch.data_offset, batch.data_len as usize).await;
-        let mut blocks = data.chunks_exact(BLOCK);
+        let mut blocks = data.as_chunks::<BLOCK>().0.iter();
         let mut good = true;
         for r in &batch.records {
             r.data_crcs(|crc| good &= blocks.next().is_some_and(|b| levee_checksum::checksum(b) == crc));

@@ -116,7 +116,6 @@ fn behind(next: &str) -> Option<(DiskId, ChunkId)> {
     Some((DiskId(disk.parse().ok()?), ChunkId(chunk.parse::<u64>().ok()?.checked_add(1)?)))
 }
 
-#[expect(clippy::result_large_err, reason = "as with axum's handlers, the error is the response itself")]
 fn answer<T>(outcome: Result<T, Problem>) -> Result<Json<T>, Response> {
     outcome.map(Json).map_err(|p| problem(p.kind, &p.detail))
 }

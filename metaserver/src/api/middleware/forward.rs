@@ -18,6 +18,7 @@ use axum::response::{IntoResponse, Response};
 use levee_meta_state::is_valid_key;
 use levee_meta_state::limits::MAX_KEY;
 use levee_proto::api::{IDEMPOTENCY_HEADER, MAX_WAIT_MS, Problem, ProblemKind, REQUEST_ID_HEADER};
+use openraft::rt::WatchReceiver;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -162,7 +163,7 @@ async fn send(app: &App, leader: u64, parts: &Parts, body: Bytes) -> Result<Resp
 /// Returns once another member leads, or none.
 async fn deposed(app: &App, leader: u64) {
     let mut metrics = app.raft.server_metrics();
-    let _ = metrics.wait_for(|m| m.current_leader != Some(leader)).await;
+    let _ = metrics.wait_until(|m| m.current_leader != Some(leader)).await;
 }
 
 /// How long the request itself asks to wait.

@@ -53,7 +53,7 @@ impl Baseline {
         let pieces = bytes.div_ceil((PIECE * streams) as u64);
         let baseline = Baseline { dir: dir.into(), streams, pieces };
         let (mut rng, mut buffer) = (Rng::new(1), Buffer::new());
-        for word in buffer.bytes().chunks_exact_mut(8) {
+        for word in buffer.bytes().as_chunks_mut::<8>().0 {
             word.copy_from_slice(&rng.next_u64().to_le_bytes());
         }
         for stream in 0..streams {

@@ -136,7 +136,7 @@ fn prepare_file(path: &Path) -> Result<()> {
 fn write_file(path: &Path) -> Result<()> {
     let mut block = vec![0; PREPARE_BLOCK];
     let mut rng = Rng::new(1);
-    for word in block.chunks_exact_mut(8) {
+    for word in block.as_chunks_mut::<8>().0 {
         word.copy_from_slice(&rng.next_u64().to_le_bytes());
     }
     let cannot = || format!("cannot write {}", path.display());

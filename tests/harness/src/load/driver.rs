@@ -117,7 +117,7 @@ fn fill_randomly(memory: &GuestMemory, len: usize) {
     let mut rng = Rng::new(len as u64);
     let mut page = [0; 512];
     for at in (0..len).step_by(page.len()) {
-        for word in page.chunks_exact_mut(8) {
+        for word in page.as_chunks_mut::<8>().0 {
             word.copy_from_slice(&rng.next_u64().to_le_bytes());
         }
         memory.write(at, &page);

@@ -48,7 +48,7 @@ pub fn is_stamped(word: &[u8; 8]) -> bool {
 pub fn fill(buffer: &mut [u8], key: u64, unit: u64, generation: u32) {
     let words = [MAGIC, key, unit, u64::from(generation)];
     let seed = mix(key ^ mix(unit ^ (u64::from(generation) << 40)));
-    for (index, chunk) in buffer.chunks_exact_mut(8).enumerate() {
+    for (index, chunk) in buffer.as_chunks_mut::<8>().0.iter_mut().enumerate() {
         let word = words.get(index).copied().unwrap_or_else(|| body_word(seed, index));
         chunk.copy_from_slice(&word.to_le_bytes());
     }

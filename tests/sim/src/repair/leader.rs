@@ -35,7 +35,7 @@ impl Term {
 
 impl Scene {
     pub async fn lead(&self) {
-        for step in 0_u32.. {
+        for step in 0..u32::MAX {
             self.world.rt().sleep(REPAIR_TICK / HEARTBEATS_PER_TICK).await;
             if self.is_leader_paused.get() {
                 continue;

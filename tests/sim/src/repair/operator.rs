@@ -15,7 +15,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 impl Scene {
     pub async fn operate(&self) {
         let mut next_check = 0;
-        for poll in 0_u32.. {
+        for poll in 0..u32::MAX {
             self.world.rt().sleep(POLL).await;
             if !self.is_well() {
                 next_check = 0;

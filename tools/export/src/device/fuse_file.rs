@@ -5,8 +5,8 @@ use crate::disk::Disk;
 use crate::job::{Command, Kind};
 use crate::limits::{BLOCK, DEVICE_DEPTH, SECTOR};
 use fuser::{
-    Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, INodeNo, InitFlags, KernelConfig, LockOwner,
-    OpenFlags, ReplyAttr, ReplyData, ReplyEmpty, ReplyOpen, ReplyWrite, Request, WriteFlags,
+    Errno, FallocateFlags, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, INodeNo, InitFlags, KernelConfig,
+    LockOwner, OpenFlags, ReplyAttr, ReplyData, ReplyEmpty, ReplyOpen, ReplyWrite, Request, WriteFlags,
 };
 use nix::libc::{FALLOC_FL_KEEP_SIZE, FALLOC_FL_PUNCH_HOLE, FALLOC_FL_ZERO_RANGE};
 use std::time::{Duration, UNIX_EPOCH};
@@ -43,7 +43,7 @@ impl Filesystem for DiskFile {
         reply.attr(&Duration::ZERO, &attributes);
     }
 
-    fn open(&self, _: &Request, _: INodeNo, _: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, _: &Request, _: INodeNo, _: OpenFlags, _: bool, reply: ReplyOpen) {
         reply.opened(FileHandle(0), FopenFlags::FOPEN_DIRECT_IO | FopenFlags::FOPEN_PARALLEL_DIRECT_WRITES);
     }
 
@@ -92,9 +92,18 @@ impl Filesystem for DiskFile {
         reply.error(Errno::ENOSYS);
     }
 
-    fn fallocate(&self, _: &Request, _: INodeNo, _: FileHandle, offset: u64, len: u64, mode: i32, reply: ReplyEmpty) {
+    fn fallocate(
+        &self,
+        _: &Request,
+        _: INodeNo,
+        _: FileHandle,
+        offset: u64,
+        len: u64,
+        mode: FallocateFlags,
+        reply: ReplyEmpty,
+    ) {
         // The loop driver also punches holes to write zeros. A discard would leave partial blocks as they are.
-        let unmap = match mode & !FALLOC_FL_KEEP_SIZE {
+        let unmap = match mode.bits() & !FALLOC_FL_KEEP_SIZE {
             FALLOC_FL_PUNCH_HOLE => true,
             FALLOC_FL_ZERO_RANGE => false,
             _ => return reply.error(Errno::EOPNOTSUPP),

@@ -76,7 +76,7 @@ struct Record {
 fn put(to: &mut impl Write, record: &Record, data: &[u8]) -> Result<()> {
     let mut head = [0; RECORD];
     head[..4].copy_from_slice(&(record.kind as u32).to_le_bytes());
-    for (to, number) in head[4..].chunks_exact_mut(8).zip([record.offset, record.len, record.complete]) {
+    for (to, number) in head[4..].as_chunks_mut::<8>().0.iter_mut().zip([record.offset, record.len, record.complete]) {
         to.copy_from_slice(&number.to_le_bytes());
     }
     let crc = crc32c::crc32c_append(crc32c::crc32c(&head), data);
@@ -162,8 +162,7 @@ fn number(from: &mut impl Read) -> Result<u32> {
 fn next(from: &mut impl Read, size: u64) -> Result<(Record, Vec<u8>)> {
     let mut head = [0; RECORD];
     from.read_exact(&mut head).context("the stream ends early")?;
-    let numbers: Vec<u64> =
-        head[4..].chunks_exact(8).map(|n| n.iter().rev().fold(0, |sum, byte| sum << 8 | u64::from(*byte))).collect();
+    let numbers: Vec<u64> = head[4..].as_chunks::<8>().0.iter().map(|number| u64::from_le_bytes(*number)).collect();
     let (offset, len, complete) = (numbers[0], numbers[1], numbers[2]);
     let kind = match head[0] {
         0 => Kind::Zeros,

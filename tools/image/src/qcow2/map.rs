@@ -18,7 +18,7 @@ impl Map {
     pub fn read(file: &ReadFile, header: &Header) -> Result<Map> {
         let mut bytes = vec![0; header.l1_entries as usize * 8];
         file.read(header.l1_offset, &mut bytes, "the first-level table")?;
-        let tables = bytes.chunks_exact(8).map(|entry| l1_entry(header, u64_at(entry, 0)));
+        let tables = bytes.as_chunks::<8>().0.iter().map(|entry| l1_entry(header, u64_at(entry, 0)));
         let tables = tables.collect::<std::result::Result<_, _>>().map_err(|why| damaged(file, why))?;
         Ok(Map { tables, table: None, read: 0 })
     }

@@ -25,7 +25,8 @@ pub async fn unmap(request: &Request<'_>) -> Response {
         None if request.cdb.data_out_len() == 0 => &[],
         None => return Err(PARAMETER_LIST_LENGTH),
     };
-    let ranges = descriptors.chunks_exact(16).map(|mut one| request.range(one.get_u64(), one.get_u32().into()));
+    let ranges = descriptors.as_chunks::<16>().0.iter().map(|one| one.as_slice());
+    let ranges = ranges.map(|mut one| request.range(one.get_u64(), one.get_u32().into()));
     let mut ranges = ranges.collect::<Result<Vec<_>, _>>()?;
     let blocks: u64 = ranges.iter().map(|range| (range.end - range.start) / SECTOR).sum();
     if ranges.len() > MAX_UNMAP_RANGES || blocks > MAX_UNMAP_BLOCKS.into() {

@@ -39,16 +39,16 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
 fn describe(blocks: Range<u32>, bytes: &[u8], cipher: ChunkCipher<'_>) -> (Reply, Bytes) {
     let cipher = if crate::mutant!("clones of a backup are sent plaintext") { ChunkCipher::PLAIN } else { cipher };
     let mut data = Vec::with_capacity(bytes.len());
-    let entry = |(block, content): (u32, &[u8])| {
-        let (kind, crc) = if content == [0; BLOCK_SIZE] {
+    let entry = |(block, content): (u32, &[u8; BLOCK_SIZE])| {
+        let (kind, crc) = if *content == [0; BLOCK_SIZE] {
             (BlockKind::Zero, 0)
         } else {
-            let stored = cipher.encrypt(block, Buffer::concat(&[content]).into());
+            let stored = cipher.encrypt(block, Buffer::concat(&[content.as_slice()]).into());
             data.extend_from_slice(&stored);
             (BlockKind::Data, levee_checksum::checksum(&stored))
         };
         BlockEntry { block, kind, version: Version::FIRST, seq: Seq::ZERO, crc }
     };
-    let entries: Vec<_> = blocks.zip(bytes.chunks_exact(BLOCK_SIZE)).map(entry).collect();
+    let entries: Vec<_> = blocks.zip(bytes.as_chunks::<BLOCK_SIZE>().0).map(entry).collect();
     (Reply::read(entries), data.into())
 }

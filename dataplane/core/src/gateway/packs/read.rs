@@ -135,7 +135,7 @@ impl<R: Runtime, C: Cluster> Packs<R, C> {
         let decoder = &mut *self.decoder.borrow_mut();
         decoder.reset();
         let mut data = Buffer::new(found.iter().flatten().filter(|one| one.frame.is_some()).count() * BLOCK_SIZE);
-        let (mut places, mut entries) = (data.chunks_exact_mut(BLOCK_SIZE), ReadEntries::new());
+        let (mut places, mut entries) = (data.as_chunks_mut::<BLOCK_SIZE>().0.iter_mut(), ReadEntries::new());
         for (block, located) in blocks.zip(found) {
             let Some(located) = located else {
                 entries.push(BlockEntry::absent(block));

@@ -24,7 +24,7 @@ pub type Blocks = (ReadEntries, Bytes);
 
 /// Each entry, with its data or with no bytes.
 pub fn with_data((entries, data): &Blocks) -> impl Iterator<Item = (BlockEntry, &[u8])> {
-    let mut blocks = data.chunks_exact(BLOCK_SIZE);
+    let mut blocks = data.as_chunks::<BLOCK_SIZE>().0.iter().map(|block| block.as_slice());
     entries.iter().map(move |e| (*e, if e.kind == BlockKind::Data { blocks.next().unwrap_or_default() } else { &[] }))
 }
 
@@ -405,7 +405,7 @@ pub fn are_of(entries: &[BlockEntry], blocks: &Range<u32>) -> bool {
 fn is_intact(entries: &[BlockEntry], data: &[u8]) -> bool {
     let stated = || entries.iter().filter(|e| e.kind == BlockKind::Data);
     data.len() == stated().count() * BLOCK_SIZE
-        && data.chunks_exact(BLOCK_SIZE).zip(stated()).all(|(b, e)| levee_checksum::checksum(b) == e.crc)
+        && data.as_chunks::<BLOCK_SIZE>().0.iter().zip(stated()).all(|(b, e)| levee_checksum::checksum(b) == e.crc)
 }
 
 /// Whether this answers a read of `blocks`, intact.

@@ -118,7 +118,7 @@ impl<R: Runtime, C: Cluster> Flattening<R, C> {
         let bytes = found.into_data().into_plain();
         let mut wanted = BlockSet::default();
         let is_zero = |block: &[u8]| block == [0; BLOCK_SIZE];
-        let inherited = blocks.clone().zip(bytes.chunks_exact(BLOCK_SIZE)).filter(|(_, block)| !is_zero(block));
+        let inherited = blocks.clone().zip(bytes.as_chunks::<BLOCK_SIZE>().0).filter(|(_, block)| !is_zero(*block));
         inherited.for_each(|(b, _)| wanted.insert(b));
         if wanted.is_empty() {
             return Ok(0);

@@ -44,7 +44,7 @@ async fn get(rt: &TestRuntime, service: &Service, request: Request) -> (Reply, V
     );
     rt.sleep(Duration::from_secs(2)).await;
     let (reply, data) = answered.take().expect("answered");
-    (reply, data.chunks_exact(BLOCK_SIZE).map(|b| b[0]).collect())
+    (reply, data.as_chunks::<BLOCK_SIZE>().0.iter().map(|b| b[0]).collect())
 }
 
 /// Blocks 5 and 6 of chunk 1, in three versions and two.

@@ -72,7 +72,7 @@ impl Filesystem for OneFile {
         reply.attr(&ATTRIBUTES_VALID, &self.attributes());
     }
 
-    fn open(&self, _request: &Request, _ino: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, _request: &Request, _ino: INodeNo, _flags: OpenFlags, _kill_suid: bool, reply: ReplyOpen) {
         // Nothing is cached above the backing file: bytes that rot there are seen.
         reply.opened(FileHandle(0), FopenFlags::FOPEN_DIRECT_IO | FopenFlags::FOPEN_PARALLEL_DIRECT_WRITES);
     }

@@ -1,5 +1,7 @@
 //! Bearer tokens of an OpenID Connect provider: JWTs (RFC 7519), verified with the provider's JWK set (RFC 7517).
 
+mod verifier;
+
 use crate::args::Args;
 use crate::limits::{FORWARD_WAIT, JWKS_AGE};
 use anyhow::{Context, Result, anyhow, ensure};
@@ -36,6 +38,7 @@ impl Provider {
         else {
             return Ok(None);
         };
+        verifier::install();
         let (role_claim, keys) = (args.oidc_role_claim.clone(), watch::Sender::default());
         let provider = Arc::new(Provider { issuer, audience, jwks, role_claim, keys, outdated: Notify::new() });
         match reqwest::Url::parse(&provider.jwks) {
@@ -78,7 +81,7 @@ impl Provider {
     /// `asked`: the project that the request names.
     pub fn verify(&self, token: &str, asked: Option<&str>) -> Result<Session> {
         let header = jsonwebtoken::decode_header(token).ok().context("it is malformed")?;
-        // The library refuses an algorithm that does not fit the kind of the key.
+        // The verifier refuses an algorithm that does not fit the kind of the key.
         let mut rules = Validation::new(header.alg);
         rules.set_issuer(&[&self.issuer]);
         rules.set_audience(&[&self.audience]);
