@@ -61,14 +61,12 @@ fn find(directory: &Path, name: &str) -> Result<PathBuf> {
     Ok(path)
 }
 
+/// Cargo puts programs in the directory of their profile, and tests in `build/CRATE/HASH/out` below it.
 fn build_directory() -> Result<PathBuf> {
-    let mut directory = std::env::current_exe().context("cannot find out where this program is")?;
-    directory.pop();
-    // Cargo puts test programs one level below the others.
-    if directory.ends_with("deps") {
-        directory.pop();
-    }
-    Ok(directory)
+    let program = std::env::current_exe().context("cannot find out where this program is")?;
+    let directory = program.parent().context("this program is in no directory")?;
+    let build = directory.ancestors().nth(3).filter(|build| directory.ends_with("out") && build.ends_with("build"));
+    Ok(build.and_then(Path::parent).unwrap_or(directory).into())
 }
 
 /// A child that is killed when this is dropped.

@@ -96,7 +96,7 @@ impl Gate {
         let (_turn, standing) = self.enter().await?;
         // Much may have happened while it was checked.
         standing.check_snapshot(&last)?;
-        let installed = self.raft.install_full_snapshot(last.vote, last.meta.with_file(file)).await;
+        let installed = self.raft.install_full_snapshot(last.vote, file.into_snapshot(last.meta)).await;
         self.contact.touch();
         installed.map(|answer| answer.vote).map_err(stopping)
     }

@@ -2,11 +2,12 @@
 
 use super::batch::Batch;
 use super::database::{self, Database};
+use super::level::{check_level, entry_level};
 use super::log::io_error;
 use super::recent_changes::Ring;
+use super::snapshot_file::{Snapshot, SnapshotData};
 use super::snapshot_folder::Snapshots;
-use super::types::{Snapshot, SnapshotData};
-use super::{Entry, LogId, Membership, Meta, Types, check_level, entry_level};
+use super::{Entry, LogId, Membership, Meta, Types};
 use anyhow::Context;
 use futures_util::{Stream, StreamExt};
 use levee_meta_state::{Change, Frozen, Outcome, State, Thing};
@@ -314,7 +315,7 @@ impl RaftStateMachine<Types> for Machine {
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         let newest = self.snapshots.newest(&self.database).await.map_err(io_error)?;
-        Ok(newest.map(|(meta, file)| meta.with_file(file)))
+        Ok(newest.map(|(meta, file)| file.into_snapshot(meta)))
     }
 }
 
@@ -339,7 +340,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
             self.snapshots.publish(&self.database, partial, &meta).await?;
             let newest = self.snapshots.newest(&self.database).await?;
             let (meta, file) = newest.context("the snapshot that was built is gone")?;
-            anyhow::Ok(meta.with_file(file))
+            anyhow::Ok(file.into_snapshot(meta))
         };
         build.await.map_err(io_error)
     }

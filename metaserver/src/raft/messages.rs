@@ -1,9 +1,19 @@
 //! The messages between members that are not openraft's own types. Their JSON is that of all releases.
 
-use super::{FOLDER_HEADER, LEVEL_HEADER, LogId, Meta, Vote};
+use super::types::{LogId, Meta, Vote};
 use axum::http::HeaderMap;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+
+/// Header that names the member a Raft message is meant for: a wrong peer list must not mix up groups.
+pub const TO_HEADER: &str = "levee-member";
+/// Headers that name the member a message is from, its directory, and the newest level that it knows; answers carry the
+/// latter two.
+pub const FROM_HEADER: &str = "levee-from";
+pub const FOLDER_HEADER: &str = "levee-folder";
+pub const LEVEL_HEADER: &str = "levee-level";
+/// Header that names the directory which the receiver is known to have.
+pub const EXPECTED_HEADER: &str = "levee-expected-folder";
 
 /// A member's answer to one that would like to lead.
 #[derive(Debug, Serialize, Deserialize)]

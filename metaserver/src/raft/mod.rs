@@ -12,6 +12,7 @@ mod database;
 mod directory;
 mod election;
 mod gate;
+mod level;
 mod log;
 mod machine;
 mod messages;
@@ -34,55 +35,22 @@ pub use database::Database;
 pub use directory::{Directory, Identity};
 pub use election::{Contact, run as elect};
 pub use gate::Gate;
+pub use level::{entry_level, too_old};
 pub use log::LogStore;
 pub use machine::{Machine, Replay, Replicated};
+pub use messages::{EXPECTED_HEADER, FOLDER_HEADER, FROM_HEADER, LEVEL_HEADER, TO_HEADER};
 pub use network::Network;
 pub use proposer::Proposer;
 pub use receive::Receiver;
 pub use refuse::Refusals;
 pub use routes::{Local, router};
-pub use snapshot_file::SnapshotFile;
 pub use snapshot_folder::Snapshots;
 pub use types::{Entry, LeaderId, LogId, Membership, Meta, Types, Vote};
 
-use crate::error::Error;
 use crate::limits::*;
-use levee_format::NEWER;
-use levee_proto::api::ProblemKind;
-use openraft::{Config, EntryPayload, SnapshotPolicy};
+use openraft::{Config, SnapshotPolicy};
 
 pub type Raft = openraft::Raft<Types, Machine>;
-
-/// Header that names the member a Raft message is meant for: a wrong peer list must not mix up groups.
-pub const TO_HEADER: &str = "levee-member";
-/// Headers that name the member a message is from, its directory, and the newest level that it knows; answers carry the
-/// latter two.
-pub const FROM_HEADER: &str = "levee-from";
-pub const FOLDER_HEADER: &str = "levee-folder";
-pub const LEVEL_HEADER: &str = "levee-level";
-/// Header that names the directory which the receiver is known to have.
-pub const EXPECTED_HEADER: &str = "levee-expected-folder";
-
-/// The level that one must know to apply the entry.
-pub fn entry_level(entry: &Entry) -> u32 {
-    match &entry.payload {
-        EntryPayload::Normal(batch) => batch.level,
-        _ => 0,
-    }
-}
-
-/// Why a member cannot go on with what later ones have written.
-pub fn too_old(needed: u32, known: u32) -> String {
-    format!(
-        "the group's log was {NEWER}: it is at level {needed}, this levee-metad knows {known}; install the version of \
-         the other members"
-    )
-}
-
-/// Refuses to guess what later programs mean.
-fn check_level(needed: u32, known: u32) -> Result<(), Error> {
-    if needed <= known { Ok(()) } else { Err(Error::new(ProblemKind::Conflict, too_old(needed, known))) }
-}
 
 pub fn config(snapshot_every: u64) -> anyhow::Result<Config> {
     let config = Config {

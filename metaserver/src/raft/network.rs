@@ -3,7 +3,7 @@
 use super::directory::Directory;
 use super::messages::{AppendResponse, Canvass, PieceResponse, SnapshotPiece, identity, pack_snapshot};
 use super::send_snapshot::send_snapshot;
-use super::types::{Snapshot, SnapshotData};
+use super::snapshot_file::{Snapshot, SnapshotData};
 use super::validate::{Refusal, check_term, higher_vote};
 use super::{EXPECTED_HEADER, FOLDER_HEADER, FROM_HEADER, LEVEL_HEADER, LogId, TO_HEADER, Types, Vote};
 use crate::error::Error;
@@ -18,7 +18,7 @@ use reqwest::header::HeaderMap;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
 
-pub(super) type Failure = RPCError<Types>;
+type Failure = RPCError<Types>;
 
 fn unreachable(why: impl ToString) -> Failure {
     RPCError::Unreachable(Unreachable::from_string(why))
@@ -214,7 +214,7 @@ impl Peer {
     }
 
     /// Returns the member's vote, which is higher than that of the piece if it has refused it.
-    pub(super) async fn send_piece(&self, piece: SnapshotPiece, ttl: Duration) -> Result<Vote, Failure> {
+    async fn send_piece(&self, piece: SnapshotPiece, ttl: Duration) -> Result<Vote, Failure> {
         let asked = Asked { vote: piece.vote, prev: None, last: piece.meta.last_log_id.filter(|_| piece.done) };
         let PieceResponse { vote } = self.call("/raft/snapshot", pack_snapshot(piece), ttl).await?;
         if vote > asked.vote {
@@ -261,9 +261,12 @@ impl RaftNetworkV2<Types> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        let (peer, ttl) = (&*self, option.hard_ttl());
         tokio::select! {
             closed = cancel => Err(closed.into()),
-            sent = send_snapshot(self, vote, snapshot.snapshot, option.hard_ttl()) => sent.map(SnapshotResponse::new),
+            sent = send_snapshot(vote, snapshot.snapshot, |piece| peer.send_piece(piece, ttl)) => {
+                sent.map(SnapshotResponse::new)
+            }
         }
     }
 

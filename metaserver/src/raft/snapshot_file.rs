@@ -4,9 +4,10 @@
 //! magic (8) | length of meta (4) | meta, JSON | state: lines, zstd | CRC-32C of all before (4) | magic (8)
 //! ```
 
-use super::types::Meta;
+use super::types::{Meta, Types};
 use anyhow::{Context, bail, ensure};
 use levee_meta_state::{Frozen, State};
+use openraft::type_config::alias::SnapshotOf;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, Write};
 use std::path::{Path, PathBuf};
@@ -25,6 +26,9 @@ const MAX_META: u32 = 1 << 20;
 /// Fast: a snapshot competes with commits for the processor.
 const LEVEL: i32 = 1;
 const BUFFER: usize = 1 << 20;
+
+pub type SnapshotData = (Meta, SnapshotFile);
+pub type Snapshot = SnapshotOf<Types, SnapshotData>;
 
 /// A snapshot's file, as it is sent and received.
 pub struct SnapshotFile {
@@ -47,6 +51,12 @@ impl SnapshotFile {
     /// The named snapshot at `path`.
     pub async fn open(path: PathBuf) -> io::Result<SnapshotFile> {
         Ok(SnapshotFile { file: tokio::fs::File::open(&path).await?, path, partial: false, state: None })
+    }
+
+    /// The form in which openraft takes it.
+    pub fn into_snapshot(self, meta: Meta) -> Snapshot {
+        let (last_log_id, last_membership) = (meta.last_log_id, meta.last_membership.clone());
+        Snapshot { meta: openraft::SnapshotMeta { last_log_id, last_membership }, snapshot: (meta, self) }
     }
 
     /// Reads what was received, to the end, and remembers it; durable when this returns.

@@ -1,6 +1,6 @@
 //! openraft's generic types, instantiated for this server.
 
-use super::{Batch, SnapshotFile};
+use super::batch::Batch;
 use levee_meta_state::Outcome;
 use openraft::type_config::alias;
 use serde::{Deserialize, Serialize};
@@ -15,8 +15,6 @@ pub type LeaderId = alias::LeaderIdOf<Types>;
 pub type LogId = alias::LogIdOf<Types>;
 pub type Membership = alias::StoredMembershipOf<Types>;
 pub type Vote = alias::VoteOf<Types>;
-pub type SnapshotData = (Meta, SnapshotFile);
-pub type Snapshot = alias::SnapshotOf<Types, SnapshotData>;
 
 /// The id of the entry that `node_id` appended at `index` as the leader of `term`.
 pub fn log_id(term: u64, node_id: u64, index: u64) -> LogId {
@@ -29,11 +27,4 @@ pub struct Meta {
     pub last_log_id: Option<LogId>,
     pub last_membership: Membership,
     pub snapshot_id: String,
-}
-
-impl Meta {
-    pub fn with_file(self, file: SnapshotFile) -> Snapshot {
-        let (last_log_id, last_membership) = (self.last_log_id, self.last_membership.clone());
-        Snapshot { meta: openraft::SnapshotMeta { last_log_id, last_membership }, snapshot: (self, file) }
-    }
 }

@@ -254,8 +254,6 @@ fn check_membership(membership: &Membership<u64, BasicNode>) -> Verdict {
     require(voters, || "a group without voters".into())?;
     let count = membership.nodes().count();
     require(count <= MAX_MEMBERS, || format!("a group of {count} members: at most {MAX_MEMBERS} are allowed"))?;
-    let unknown = membership.voter_ids().find(|id| membership.get_node(id).is_none());
-    require(unknown.is_none(), || format!("the voter {} is no member", unknown.unwrap_or(0)))?;
     let plain = |addr: &str| addr.len() <= MAX_ADDRESS && !addr.chars().any(char::is_control);
     let odd = membership.nodes().find(|(id, node)| **id == 0 || !plain(&node.addr));
     require(odd.is_none(), || format!("the member {} cannot be", odd.map_or(0, |(id, _)| *id)))

@@ -153,10 +153,14 @@ fn an_answer_that_another_leads_is_bounded_too() {
 }
 
 fn members(voters: &[&[u64]], nodes: &[(u64, &str)]) -> Membership<u64, BasicNode> {
+    parsed(voters, nodes).expect("a membership")
+}
+
+fn parsed(voters: &[&[u64]], nodes: &[(u64, &str)]) -> serde_json::Result<Membership<u64, BasicNode>> {
     let nodes: BTreeMap<_, _> = nodes.iter().map(|(id, addr)| (*id, serde_json::json!({ "addr": addr }))).collect();
     let voters: Vec<BTreeSet<u64>> = voters.iter().map(|config| config.iter().copied().collect()).collect();
     // As it may arrive: made by its own functions it would be in order.
-    serde_json::from_value(serde_json::json!({ "configs": voters, "nodes": nodes })).expect("a membership")
+    serde_json::from_value(serde_json::json!({ "configs": voters, "nodes": nodes }))
 }
 
 #[test]
@@ -174,7 +178,7 @@ fn entries_are_looked_into() {
     let membership = |m| with(EntryPayload::Membership(m)).is_ok();
     assert!(membership(members(&[&[1, 2], &[2, 3]], &[(1, "http://a:1"), (2, ""), (3, "http://c:1"), (4, "x")])));
     assert!(!membership(members(&[], &[(1, "a")])) && !membership(members(&[&[1], &[]], &[(1, "a")])));
-    assert!(!membership(members(&[&[1, 2]], &[(1, "a")])), "a voter that is nowhere");
+    assert!(parsed(&[&[1, 2]], &[(1, "a")]).is_err(), "a voter that is nowhere");
     assert!(!membership(members(&[&[0]], &[(0, "a")])) && !membership(members(&[&[1]], &[(1, "a\nb")])));
     let many: Vec<(u64, &str)> = (1..=MAX_MEMBERS as u64 + 1).map(|id| (id, "a")).collect();
     assert!(!membership(members(&[&[1]], &many)));

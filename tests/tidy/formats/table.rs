@@ -87,7 +87,10 @@ pub const FORMATS: &[Format] = &[
         released: 13,
         roots: &[
             Named("metaserver/src/raft/batch.rs", &["Batch"]),
-            Named("metaserver/src/raft/messages.rs", &["Canvass"]),
+            Named(
+                "metaserver/src/raft/messages.rs",
+                &["AppendResponse", "Canvass", "PieceError", "PieceResponse", "SnapshotPiece"],
+            ),
             Named("common/proto/src/api/members.rs", &["Hello"]),
             Named("metaserver/state/src/machine/state_file.rs", &["Read", "FORMAT"]),
         ],

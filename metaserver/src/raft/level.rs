@@ -1,0 +1,28 @@
+//! The level that a log entry or a snapshot needs, and the error of a member that does not know it.
+
+use super::types::Entry;
+use crate::error::Error;
+use levee_format::NEWER;
+use levee_proto::api::ProblemKind;
+use openraft::EntryPayload;
+
+/// The level that one must know to apply the entry.
+pub fn entry_level(entry: &Entry) -> u32 {
+    match &entry.payload {
+        EntryPayload::Normal(batch) => batch.level,
+        _ => 0,
+    }
+}
+
+/// Why a member cannot go on with what later ones have written.
+pub fn too_old(needed: u32, known: u32) -> String {
+    format!(
+        "the group's log was {NEWER}: it is at level {needed}, this levee-metad knows {known}; install the version of \
+         the other members"
+    )
+}
+
+/// Refuses to guess what later programs mean.
+pub fn check_level(needed: u32, known: u32) -> Result<(), Error> {
+    if needed <= known { Ok(()) } else { Err(Error::new(ProblemKind::Conflict, too_old(needed, known))) }
+}
