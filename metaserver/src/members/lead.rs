@@ -26,7 +26,7 @@ pub async fn hand_over(app: &App, to: u64) -> Result<(), Problem> {
     sleep(LEASE).await;
     let end = Instant::now() + HANDOVER_WAIT;
     // It refuses as long as it, or whoever is to vote for it, has heard this member too lately.
-    while app.leader() != Some(to) && Instant::now() < end {
+    while app.leader().is_none_or(|leader| leader == app.id) && Instant::now() < end {
         peer.stand().await;
         sleep(LEADER_RETRY).await;
     }

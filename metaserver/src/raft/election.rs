@@ -16,23 +16,37 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
-/// When a leader was heard last.
+/// When a leader was heard last, and when this member last stood for election.
 #[derive(Clone)]
-pub struct Contact(Arc<Mutex<Instant>>);
+pub struct Contact {
+    heard: Arc<Mutex<Instant>>,
+    stood: Arc<Mutex<Option<Instant>>>,
+}
 
 impl Default for Contact {
     fn default() -> Contact {
-        Contact(Arc::new(Mutex::new(Instant::now())))
+        Contact { heard: Arc::new(Mutex::new(Instant::now())), stood: Arc::default() }
     }
 }
 
 impl Contact {
     pub fn touch(&self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+        *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
     }
 
     pub fn silence(&self) -> Duration {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).elapsed()
+        self.heard.lock().unwrap_or_else(PoisonError::into_inner).elapsed()
+    }
+
+    /// Whether an election may begin `now`, which is then recorded. A new one would void the votes that are on their
+    /// way, so slow voters would never elect anybody.
+    pub fn begin_election(&self, now: Instant) -> bool {
+        let mut stood = self.stood.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_over = stood.is_none_or(|stood| now >= stood + VOTE_WAIT);
+        if is_over {
+            *stood = Some(now);
+        }
+        is_over
     }
 }
 
@@ -66,7 +80,9 @@ pub async fn run(raft: Raft, network: Network, log: LogStore, contact: Contact) 
         }
         // Whoever wins is heard soon; else the next attempt comes after another delay.
         attempt = Instant::now() + VOTE_WAIT + delay();
-        let _ = raft.trigger().elect(false).await;
+        if contact.begin_election(Instant::now()) {
+            let _ = raft.trigger().elect(false).await;
+        }
         if alone {
             tokio::time::sleep(VOTE_WAIT).await;
         }
@@ -114,6 +130,13 @@ async fn majority_is_without(network: &Network, membership: &Membership, log: &L
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn repeated_requests_do_not_interrupt_an_election() {
+        let (contact, start) = (Contact::default(), Instant::now());
+        let begun: Vec<u32> = (0..25).filter(|n| contact.begin_election(start + VOTE_WAIT / 10 * *n)).collect();
+        assert_eq!(begun, [0, 10, 20]);
+    }
 
     #[test]
     fn delays_differ_within_their_range() {

@@ -24,7 +24,7 @@ use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use openraft::rt::WatchReceiver;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// What the routes work with.
 #[derive(Clone)]
@@ -164,6 +164,9 @@ async fn read_index(State(local): State<Local>) -> Result<Json<u64>, Error> {
 async fn stand(State(local): State<Local>) -> Result<Json<()>, Error> {
     if local.contact.silence() < Duration::from_millis(LEASE_MS) {
         return Err(Error::new(ProblemKind::Conflict, "this member hears a leader"));
+    }
+    if !local.contact.begin_election(Instant::now()) {
+        return Ok(Json(()));
     }
     let stood = local.raft.trigger().elect(false).await;
     stood.map(Json).map_err(|fatal| Error::new(ProblemKind::Internal, fatal.to_string()))

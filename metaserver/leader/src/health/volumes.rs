@@ -294,7 +294,10 @@ fn served(name: &str, user: bool, gateway: &str, report: &VolumeReport, found: &
             // A volume of the cluster's own has no guest; others may read it.
             let backup = report.detail.as_ref().filter(|_| !user).map(|why| {
                 let what = format!("volumes that are restored from a backup wait: {why}");
-                let todo = format!("check that {gateway} can reach the repository and has valid credentials");
+                let todo = format!(
+                    "check that {gateway} can reach the repository and has valid credentials; for an encrypted one, \
+                     its levee-stored.toml needs repository-key"
+                );
                 of(name, ConditionWord::Waiting, Severity::Error, what).doing(todo)
             });
             stall.or(full).or(waits).or(backup)
