@@ -1,8 +1,8 @@
 //! Hands the leadership over to another member, for planned work on the leader's host.
 //!
 //! Members of earlier releases lack openraft's message for that. So the leader is silent until its lease expires,
-//! and then has the other one stand for election: nobody else asks for votes earlier. Changes wait a little less than
-//! when a leader is lost.
+//! and then has the other one stand for election: a third member rarely gets ahead of it. Changes wait a little
+//! less than when a leader is lost.
 
 use super::change::status;
 use crate::app::App;
@@ -22,7 +22,7 @@ pub async fn hand_over(app: &App, to: u64) -> Result<(), Problem> {
     let recorded = metrics.membership_config.membership().get_node(&to).map(|node| node.addr.clone());
     let peer = app.network.peer(to, recorded.as_deref().unwrap_or_default());
     tracing::info!("the leadership is handed over to meta server {to}");
-    app.directory().hush(HANDOVER_WAIT);
+    app.directory().hush(metrics.current_term, HANDOVER_WAIT);
     sleep(LEASE).await;
     let end = Instant::now() + HANDOVER_WAIT;
     // It refuses as long as it, or whoever is to vote for it, has heard this member too lately.
@@ -42,14 +42,14 @@ fn check(app: &App, to: u64) -> Result<(), Problem> {
     let member = group.members.iter().find(|member| member.id == to);
     let why = match member {
         None => return Err(Problem::new(ProblemKind::NotFound, format!("there is no meta server {to}"))),
-        Some(MemberStatus { role: MemberRole::Learner, .. }) => "is still catching up",
+        Some(MemberStatus { role: MemberRole::Learner, .. }) => "it is still catching up",
         Some(MemberStatus { trouble: Some(why), .. }) => why,
-        Some(MemberStatus { alive: false, .. }) => "does not answer",
+        Some(MemberStatus { alive: false, .. }) => "it does not answer",
         Some(MemberStatus { matched, .. }) if matched.unwrap_or(0) + LEARNER_LAG < group.last => {
-            "is too far behind in the log"
+            "it is too far behind in the log"
         }
-        Some(_) if group.changing => "cannot lead while members are changed",
+        Some(_) if group.changing => "members are being changed",
         Some(_) => return Ok(()),
     };
-    Err(Problem::new(ProblemKind::Conflict, format!("meta server {to} cannot lead: it {why}")))
+    Err(Problem::new(ProblemKind::Conflict, format!("meta server {to} cannot lead: {why}")))
 }

@@ -37,7 +37,7 @@ pub struct Directory {
     peers: Arc<BTreeMap<u64, String>>,
     notes: Arc<Mutex<BTreeMap<u64, Note>>>,
     /// Until when this member, which leads, says nothing to the others.
-    hushed: Arc<Mutex<Option<Instant>>>,
+    hushed: Arc<Mutex<Option<(u64, Instant)>>>,
     started: Instant,
 }
 
@@ -124,9 +124,10 @@ impl Directory {
         self.seen(id).map_or(self.started, |seen| seen.at).elapsed()
     }
 
-    /// Says nothing to the others for at most so long.
-    pub fn hush(&self, most: Duration) {
-        *self.hushed.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now() + most);
+    /// Sends nothing as the leader of `term` for at most so long. A later term is not affected, even if the handover is
+    /// cancelled before `speak`.
+    pub fn hush(&self, term: u64, most: Duration) {
+        *self.hushed.lock().unwrap_or_else(PoisonError::into_inner) = Some((term, Instant::now() + most));
     }
 
     /// Speaks again.
@@ -134,8 +135,9 @@ impl Directory {
         *self.hushed.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
-    pub fn is_hushed(&self) -> bool {
-        self.hushed.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|until| Instant::now() < until)
+    pub fn is_hushed(&self, term: u64) -> bool {
+        let hushed = *self.hushed.lock().unwrap_or_else(PoisonError::into_inner);
+        hushed.is_some_and(|(of, until)| of == term && Instant::now() < until)
     }
 
     /// The directory that the member's promises are in, if it is known.

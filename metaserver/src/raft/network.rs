@@ -246,7 +246,7 @@ impl RaftNetworkV2<Types> for Peer {
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendResult<Types>, Failure> {
-        if self.directory.is_hushed() {
+        if self.directory.is_hushed(rpc.vote.leader_id.term) {
             return Err(unreachable("the leadership is being handed over"));
         }
         let asked = Asked { vote: rpc.vote, prev: rpc.prev_log_id, last: rpc.last_log_id() };

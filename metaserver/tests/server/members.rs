@@ -148,6 +148,18 @@ async fn an_empty_member_does_not_bring_a_minority_to_a_majority() {
 }
 
 #[tokio::test]
+async fn a_follower_passes_on_the_success_of_a_handover() {
+    let group = Group::start(3, &[]).await;
+    patiently("handing over", async || {
+        // A third member may win, so each attempt chooses a follower anew.
+        let to = members(&group.client(0)).await.leader % 3 + 1;
+        let done = group.client(to as usize - 1).post::<Members>(&format!("/v1/members/{to}/lead"), &()).await;
+        done.ok().map(|now| assert_eq!(now.leader, to))
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_member_that_moved_is_found() {
     let mut group = Group::start(3, &[]).await;
     let c = group.client(0);

@@ -144,7 +144,7 @@ async fn send(app: &App, leader: u64, parts: &Parts, body: Bytes) -> Result<Resp
     let response = tokio::select! {
         response = answer => response?,
         // The old leader may never answer: a read is better off with the new one, and a change is perhaps done.
-        () = deposed(app, leader) => {
+        () = deposed(app, leader), if !is_handover(parts) => {
             return Err(if parts.method == Method::GET { Unsent::Again } else { Unsent::Lost });
         }
     };
@@ -158,6 +158,11 @@ async fn send(app: &App, leader: u64, parts: &Parts, body: Bytes) -> Result<Resp
     answer.headers_mut().extend(headers);
     answer.extensions_mut().insert(Forwarded);
     Ok(answer)
+}
+
+/// Its response comes only after the leader has changed.
+fn is_handover(parts: &Parts) -> bool {
+    parts.uri.path().strip_prefix("/v1/members/").is_some_and(|rest| rest.ends_with("/lead"))
 }
 
 /// Returns once another member leads, or none.
