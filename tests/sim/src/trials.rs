@@ -22,6 +22,7 @@ use std::time::Duration;
 /// Where the trials write: in the first chunk, apart from what guests use.
 pub const BASE: u64 = 4 << 20;
 pub const BLOCKS: u64 = 64;
+const STRIPE_UNIT: u64 = 1 << 20;
 /// After a pause has ended, new writes have to reach all copies again within this time.
 const REDUNDANCY_BOUND: Duration = Duration::from_secs(4);
 /// Within this time, the deletion of all snapshots has to end every stall and free their space.
@@ -127,7 +128,11 @@ impl Load {
             }
         };
         join_all((0..depth).map(worker)).await;
+        // The next chunk may be on idle disks, whose nodes still have a backlog for the busy ones.
+        let (gateway, next) = (&self.guest.device().ok_or("it is not served")?.gateway, BASE + STRIPE_UNIT);
+        gateway.write(next, Bytes::from(vec![0; BLOCK_SIZE])).await.map_err(|e| format!("{e:?}"))?;
         world.rt().sleep(Duration::from_secs(3)).await;
+        gateway.discard(next, BLOCK_SIZE as u64).await.map_err(|e| format!("{e:?}"))?;
         world.nodes().iter().for_each(|node| world.net().set_service_time(node.id, Duration::ZERO));
         faults::end_slowness(world);
         if self.report().evictions > 0 { Err("a copy was evicted without a fault".into()) } else { Ok(()) }

@@ -351,6 +351,11 @@ impl Session {
         self.calls.borrow_mut().iter_mut().for_each(|call| call.sent = now);
     }
 
+    /// The age of the oldest request that a guest waits for.
+    pub fn longest_wait(&self, now: Duration) -> Option<Duration> {
+        self.calls.borrow().iter().find(|call| call.is_awaited).map(|call| now.saturating_sub(call.sent))
+    }
+
     /// Whether an answer takes longer than `limit`; of those that guests wait for, or of any.
     pub fn is_overdue(&self, now: Duration, limit: Duration, of_awaited: bool) -> bool {
         self.calls.borrow().iter().take_while(|c| c.sent + limit < now).any(|c| c.is_awaited || !of_awaited)

@@ -169,6 +169,11 @@ impl Window {
         now.saturating_sub(self.working_until.get())
     }
 
+    /// The disk has had no chance to show that until now.
+    pub fn excuse_silence(&self, now: Duration) {
+        self.working_until.set(self.working_until.get().max(now));
+    }
+
     /// Widens the window unless the disk works at a normal rate.
     pub fn widen_if_silent(self: &Rc<Self>, now: Duration) {
         if !self.silent_for(now).is_zero() {
