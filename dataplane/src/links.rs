@@ -6,7 +6,7 @@ use crate::meta_requests::{Asks, Attached};
 use crate::open_links::OpenLinks;
 use levee_buffer::Bytes;
 use levee_client::heartbeats;
-use levee_core::gateway::{Accomplished, Answer, Cluster, LinkDown, NotDone};
+use levee_core::gateway::{Accomplished, Answer, Backlogs, Cluster, LinkDown, NotDone};
 use levee_core::shared::SharedBlocks;
 use levee_core::sync::{Event, Listener};
 use levee_proto::api::{
@@ -44,6 +44,7 @@ struct Inner {
     local: Vec<Client>,
     peers: RefCell<BTreeMap<NodeId, PeerInfo>>,
     clients: RefCell<OpenLinks<Client>>,
+    backlogs: Backlogs,
     /// This daemon's disks that do not serve yet.
     opening: RefCell<BTreeSet<DiskId>>,
     opened: Event,
@@ -63,8 +64,8 @@ impl Links {
         backups: Backups,
     ) -> Links {
         let (peers, clients) = (RefCell::default(), RefCell::new(OpenLinks::new(Instant::now())));
-        let (opening, opened) = Default::default();
-        Links(Rc::new(Inner { calling, local, peers, clients, opening, opened, asks, shared, backups }))
+        let (backlogs, opening, opened) = Default::default();
+        Links(Rc::new(Inner { calling, local, peers, clients, backlogs, opening, opened, asks, shared, backups }))
     }
 
     pub fn set_opening(&self, disks: BTreeSet<DiskId>) {
@@ -194,6 +195,10 @@ impl Cluster for VolumeLinks {
                 levee_reactor::spawn_local(unknown).detach();
             }
         }
+    }
+
+    fn backlogs(&self) -> &Backlogs {
+        &self.links.0.backlogs
     }
 
     fn change(&self, changes: Vec<ReplicaChange>) -> impl Future<Output = Result<ChangedReplicas, NotDone>> + 'static {

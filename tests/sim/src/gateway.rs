@@ -5,7 +5,7 @@ use crate::process::{Process, core_of_shard};
 use crate::world::World;
 use levee_buffer::Bytes;
 use levee_core::control::refusal;
-use levee_core::gateway::{Accomplished, Answer, Cluster, Done, Gateway, NotDone};
+use levee_core::gateway::{Accomplished, Answer, Backlogs, Cluster, Done, Gateway, NotDone};
 use levee_core::ports::Runtime;
 use levee_core::shared::SharedBlocks;
 use levee_meta_state::{Change, OnVolume, Placing};
@@ -55,6 +55,10 @@ impl Cluster for Links {
     fn call(&self, node: NodeId, core: u16, request: Request, data: Bytes, done: impl FnOnce(Answer) + 'static) {
         let done: Done = Box::new(done);
         self.world.net().call(&self.process, node, core, request, data, done);
+    }
+
+    fn backlogs(&self) -> &Backlogs {
+        &self.process.backlogs
     }
 
     fn change(&self, changes: Vec<ReplicaChange>) -> impl Future<Output = Result<ChangedReplicas, NotDone>> + 'static {

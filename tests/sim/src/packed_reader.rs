@@ -5,7 +5,7 @@ use crate::encryption;
 use crate::process::core_of_shard;
 use crate::world::World;
 use levee_buffer::Bytes;
-use levee_core::gateway::{Accomplished, Answer, Cluster, Failure, Gateway, LinkDown, NotDone, Options};
+use levee_core::gateway::{Accomplished, Answer, Backlogs, Cluster, Failure, Gateway, LinkDown, NotDone, Options};
 use levee_core::ports::Runtime;
 use levee_core::sync::timeout;
 use levee_proto::api::{
@@ -15,6 +15,7 @@ use levee_proto::api::{
 use levee_proto::wire::Request;
 use levee_proto::{BLOCK_SIZE, ChunkId, DiskId, Epoch, NodeId, Version, View, VolumeId};
 use std::future::ready;
+use std::rc::Rc;
 use std::time::Duration;
 
 /// A process that dies, or is stopped, never responds.
@@ -25,6 +26,7 @@ struct Direct {
     world: World,
     volume: VolumeId,
     view: View,
+    backlogs: Rc<Backlogs>,
 }
 
 impl Direct {
@@ -70,6 +72,10 @@ impl Cluster for Direct {
                 None => done(Err(LinkDown("the node is down".into()))),
             }
         });
+    }
+
+    fn backlogs(&self) -> &Backlogs {
+        &self.backlogs
     }
 
     fn change(&self, _: Vec<ReplicaChange>) -> impl Future<Output = Result<ChangedReplicas, NotDone>> + 'static {
@@ -129,7 +135,7 @@ fn reader_of(parent: ParentInfo) -> OpenedVolume {
 
 /// Those of the volume's blocks that can be read now.
 pub async fn read(world: &World, volume: VolumeId, view: &View, blocks: &[u64]) -> Vec<(u64, Bytes)> {
-    let direct = Direct { world: world.clone(), volume, view: view.clone() };
+    let direct = Direct { world: world.clone(), volume, view: view.clone(), backlogs: Rc::default() };
     let Some(parent) = direct.map().filter(|_| !blocks.is_empty()) else { return vec![] };
     let (geometry, mut seen) = (parent.geometry, vec![]);
     let gateway = Gateway::open(world.rt().clone(), direct, NodeId(0), reader_of(parent), Options::default());

@@ -11,6 +11,7 @@ use crate::setup::Domains;
 use crate::world::{Node, World};
 use levee_buffer::Bytes;
 use levee_core::control::{Admission, Controller, Leaving};
+use levee_core::gateway::Backlogs;
 use levee_core::ports::Runtime;
 use levee_core::replica::{DiskShards, ReplicaService};
 use levee_core::shared::SharedBlocks;
@@ -65,6 +66,7 @@ pub struct Process {
     pub standby: RefCell<BTreeMap<VolumeId, SimAdmission>>,
     /// The links to it, on all of its cores.
     pub callers: RefCell<Callers<Rc<Link>>>,
+    pub backlogs: Backlogs,
     /// What it remembers of snapshots.
     pub shared: Option<SharedBlocks>,
     /// Decides what it does.
@@ -98,6 +100,7 @@ impl Process {
             served: RefCell::default(),
             standby: RefCell::default(),
             callers: RefCell::default(),
+            backlogs: Backlogs::default(),
             shared: SharedBlocks::new(shared_cache),
             controller: RefCell::default(),
             leaving: RefCell::default(),

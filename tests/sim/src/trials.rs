@@ -128,14 +128,21 @@ impl Load {
             }
         };
         join_all((0..depth).map(worker)).await;
-        // The next chunk may be on idle disks, whose nodes still have a backlog for the busy ones.
-        let (gateway, next) = (&self.guest.device().ok_or("it is not served")?.gateway, BASE + STRIPE_UNIT);
-        gateway.write(next, Bytes::from(vec![0; BLOCK_SIZE])).await.map_err(|e| format!("{e:?}"))?;
+        // These chunks may be on idle disks, or belong to idle volumes, whose links still have a backlog.
+        let (devices, next): (Vec<_>, _) =
+            (world.guests().iter().filter_map(Guest::device).collect(), BASE + STRIPE_UNIT);
+        let writes = devices.iter().map(|device| device.gateway.write(next, Bytes::from(vec![0; BLOCK_SIZE])));
+        join_all(writes).await.into_iter().try_for_each(|done| done.map_err(|e| format!("{e:?}")))?;
         world.rt().sleep(Duration::from_secs(3)).await;
-        gateway.discard(next, BLOCK_SIZE as u64).await.map_err(|e| format!("{e:?}"))?;
         world.nodes().iter().for_each(|node| world.net().set_service_time(node.id, Duration::ZERO));
         faults::end_slowness(world);
-        if self.report().evictions > 0 { Err("a copy was evicted without a fault".into()) } else { Ok(()) }
+        for device in &devices {
+            if device.gateway.report().evictions > 0 {
+                return Err("a copy was evicted without a fault".into());
+            }
+            device.gateway.discard(next, BLOCK_SIZE as u64).await.map_err(|e| format!("{e:?}"))?;
+        }
+        Ok(())
     }
 
     /// One or two nodes pause again and again, for too short a time to break their links.

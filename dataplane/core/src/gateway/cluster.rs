@@ -1,5 +1,6 @@
 //! The cluster as a gateway sees it: what it asks of daemons and of the meta server, and what they answer.
 
+use super::peers::Backlogs;
 use crate::shared::SharedBlocks;
 use crate::sync::Listener;
 use levee_buffer::Bytes;
@@ -67,6 +68,9 @@ pub trait Cluster: 'static {
 
     /// Sends a request. `done` is never called from inside. Requests to one core arrive in call order.
     fn call(&self, node: NodeId, core: u16, request: Request, data: Bytes, done: impl FnOnce(Answer) + 'static);
+
+    /// One for all gateways whose calls use the same links.
+    fn backlogs(&self) -> &Backlogs;
 
     /// Asks the meta server for other replica sets, or (all members leave, none comes) to free chunks, or (no changes)
     /// whether the epoch is the newest. What is answered twice takes effect once.

@@ -39,6 +39,7 @@ pub use chunk::{Completed, RoundTrip};
 pub use cluster::{Accomplished, Answer, Cluster, Done, LinkDown, NotDone};
 pub use io::NoSpace;
 pub use opened::check;
+pub use peers::Backlogs;
 pub use report::GatewayReport;
 pub use snapshots::NotCounted;
 pub use upkeep::Scrubbed;

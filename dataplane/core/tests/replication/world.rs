@@ -394,7 +394,8 @@ impl World {
         let id = opened.id;
         levee_core::gateway::check(&opened).unwrap();
         let shared = self.0.shared.borrow().clone();
-        let links = TestLinks { world: self.clone(), gateway: number, volume: id, epoch: opened.epoch, shared };
+        let (world, backlogs) = (self.clone(), Default::default());
+        let links = TestLinks { world, gateway: number, volume: id, epoch: opened.epoch, shared, backlogs };
         let options = Options { replicas_per_page: self.0.page.get(), ..options };
         let gateway = Gateway::open(self.0.rt.clone(), links, NodeId(1), opened, options);
         gateway.evacuate(self.0.leaving.borrow().clone());

@@ -21,7 +21,7 @@ pub const MUTANTS: &[&str] = &[
     "a copy that is away counts as bad",
     "a damaged copy is a witness",
     "a difference omits the pack",
-    "a disk is blamed for the queue of its node",
+    "a disk is blamed for the backlog of its link",
     "a disk is left behind though it is needed",
     "a fence does not wait for a slow disk",
     "a fence misses a new core",

@@ -4,6 +4,7 @@
 //! has fenced us; a daemon was started again; a replica is not what it was. Callers are told only what they have to
 //! decide about ([`PeerError`]).
 
+mod backlogs;
 mod backup;
 mod disks;
 mod evictions;
@@ -17,6 +18,7 @@ mod replica_list;
 mod session;
 pub mod window;
 
+pub use backlogs::Backlogs;
 pub use disks::{ByCore, Named};
 pub use fragments::OpenFragment;
 pub use hedge::hedged;
@@ -31,6 +33,7 @@ use super::cluster::{Answer, Cluster, LinkDown};
 use super::volume::{Volume, count};
 use crate::ports::Runtime;
 use crate::sync::{Event, Listener, oneshot};
+use backlogs::BACKLOG_TIME;
 use levee_buffer::Bytes;
 use levee_proto::api::{FragmentInfo, ReplicaPlace};
 use levee_proto::wire::{ReplicaSummary, Reply, Request, Status};
@@ -260,7 +263,7 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
 
     /// Sends a request within the current session. The call never ends from inside.
     fn send(self: &Rc<Self>, call: Call, session: &Rc<Session>, core: u16, request: Request, data: Bytes) {
-        let id = session.register(call);
+        let id = session.register(call, core);
         if self.is_idle.replace(false) {
             self.woken.notify();
         }
@@ -270,11 +273,16 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         let (this, weak) = (self.clone(), Rc::downgrade(session));
         let finish = move |answer: Answer| {
             let Some(session) = weak.upgrade() else { return };
-            let Some(recipient) = session.take(id) else { return };
-            if let Err(LinkDown(why)) = &answer {
-                this.lose_node(session.node, why);
+            let Some(call) = session.take(id) else { return };
+            let now = this.volume.rt.recently();
+            match &answer {
+                Err(LinkDown(why)) => this.lose_node(session.node, why),
+                Ok((reply, _)) if now.saturating_sub(call.sent) > BACKLOG_TIME => {
+                    this.cluster.backlogs().record((session.node, call.core), reply, call.sent, now);
+                }
+                Ok(_) => {}
             }
-            recipient.tell(answer);
+            call.recipient.tell(answer);
         };
         self.cluster.call(session.node, core, request, data, finish);
     }

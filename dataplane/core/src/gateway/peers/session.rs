@@ -4,6 +4,7 @@
 //! the disk's replicas are behind, and it starts over. When the link to a daemon breaks, the sessions with all its
 //! disks end. An answer that comes after that is dropped.
 
+use super::backlogs::Backlogs;
 use super::evictions::Evictions;
 use super::replica_list::ReplicaList;
 use super::window::Window;
@@ -117,10 +118,11 @@ impl Recipient {
 
 pub(super) struct Call {
     id: u64,
-    sent: Duration,
+    pub core: u16,
+    pub sent: Duration,
     /// Whether guests wait for the answer.
     is_awaited: bool,
-    recipient: Recipient,
+    pub recipient: Recipient,
     /// Told when the answer takes long.
     late: Option<Sender<()>>,
 }
@@ -132,7 +134,7 @@ impl Call {
             Waits::Guest(late) => (true, Some(late)),
             Waits::Nobody => (false, None),
         };
-        Call { id: 0, sent, is_awaited, recipient, late }
+        Call { id: 0, core: 0, sent, is_awaited, recipient, late }
     }
 }
 
@@ -262,11 +264,11 @@ impl Session {
 
     /// Notes a request; returns its number.
     #[inline]
-    pub(super) fn register(&self, call: Call) -> u64 {
+    pub(super) fn register(&self, call: Call, core: u16) -> u64 {
         self.asked.set(call.sent);
         let id = self.next_call.get();
         self.next_call.set(id + 1);
-        self.calls.borrow_mut().push_back(Call { id, ..call });
+        self.calls.borrow_mut().push_back(Call { id, core, ..call });
         id
     }
 
@@ -303,15 +305,15 @@ impl Session {
         now < self.full_until.get()
     }
 
-    /// Whom to tell of a request's outcome; `None`: the request is void.
+    /// Removes a request that has its outcome; `None`: the request is void.
     #[inline]
-    pub(super) fn take(&self, id: u64) -> Option<Recipient> {
+    pub(super) fn take(&self, id: u64) -> Option<Call> {
         let mut calls = self.calls.borrow_mut();
         if calls.front()?.id == id {
-            return Some(calls.pop_front()?.recipient);
+            return calls.pop_front();
         }
         let at = calls.binary_search_by_key(&id, |call| call.id).ok()?;
-        Some(calls.remove(at)?.recipient)
+        calls.remove(at)
     }
 
     /// Fails a request that is not sent, soon.
@@ -321,8 +323,8 @@ impl Session {
         rt.spawn(async move {
             // The recipient must not be told from inside.
             task_rt.sleep(Duration::ZERO).await;
-            if let Some(recipient) = session.take(id) {
-                recipient.tell(Err(LinkDown("the gateway stopped".into())));
+            if let Some(call) = session.take(id) {
+                call.recipient.tell(Err(LinkDown("the gateway stopped".into())));
             }
         });
     }
@@ -351,9 +353,14 @@ impl Session {
         self.calls.borrow_mut().iter_mut().for_each(|call| call.sent = now);
     }
 
-    /// The age of the oldest request that a guest waits for.
-    pub fn longest_wait(&self, now: Duration) -> Option<Duration> {
-        self.calls.borrow().iter().find(|call| call.is_awaited).map(|call| now.saturating_sub(call.sent))
+    /// If the oldest request that guests wait for is behind a backlog, the disk counts as normal for `grace` longer.
+    pub fn excuse_backlog(&self, backlogs: &Backlogs, grace: Duration) {
+        if let Some(oldest) = self.calls.borrow().iter().find(|call| call.is_awaited)
+            && let Some(progress) = backlogs.progress_towards((self.node, oldest.core), oldest.sent)
+            && !crate::mutant!("a disk is blamed for the backlog of its link")
+        {
+            self.window.excuse_silence(progress + grace);
+        }
     }
 
     /// Whether an answer takes longer than `limit`; of those that guests wait for, or of any.

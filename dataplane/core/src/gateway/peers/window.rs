@@ -169,9 +169,9 @@ impl Window {
         now.saturating_sub(self.working_until.get())
     }
 
-    /// The disk has had no chance to show that until now.
-    pub fn excuse_silence(&self, now: Duration) {
-        self.working_until.set(self.working_until.get().max(now));
+    /// The disk has had no chance to show that until then.
+    pub fn excuse_silence(&self, until: Duration) {
+        self.working_until.set(self.working_until.get().max(until));
     }
 
     /// Widens the window unless the disk works at a normal rate.

@@ -64,20 +64,12 @@ impl<R: Runtime, C: Cluster> SlowDisks<R, C> {
             let now = rt.now();
             sessions.iter().for_each(|s| s.tell_late(now));
             window::compare(sessions.iter().map(|s| &*s.window), now, self.volume.options.answer_timeout);
+            // A disk counts as busy for another half, so it has the whole timeout once its request has arrived.
+            let grace = self.volume.options.answer_timeout / 2;
+            sessions.iter().for_each(|s| s.excuse_backlog(self.peers.cluster.backlogs(), grace));
             sessions.iter().for_each(|s| s.window.widen_if_silent(now));
-            sessions.iter().filter(|s| self.is_queued(s, &sessions, now)).for_each(|s| s.window.excuse_silence(now));
             sessions.iter().filter(|s| self.is_too_late(s, now)).for_each(|s| self.peers.evict(s));
         }
-    }
-
-    /// Whether a late request may not have reached its disk yet: the disks of a node share links and cores, and another
-    /// one is working off earlier requests.
-    fn is_queued(&self, session: &Session, all: &[Rc<Session>], now: Duration) -> bool {
-        let is_late = |waited: &Duration| *waited > self.volume.options.answer_timeout / 2;
-        let Some(waited) = session.longest_wait(now).filter(is_late) else { return false };
-        let is_ahead = |other: &Session| other.window.silent_for(now).is_zero() && other.is_overdue(now, waited, true);
-        all.iter().any(|other| other.node == session.node && is_ahead(other))
-            && !crate::mutant!("a disk is blamed for the queue of its node")
     }
 
     /// Whether a disk takes so long to answer that it is better left behind.

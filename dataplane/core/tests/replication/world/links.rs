@@ -3,7 +3,7 @@
 use super::{Fate, World, core_of};
 use crate::cases::content;
 use levee_buffer::Bytes;
-use levee_core::gateway::{Accomplished, Answer, Cluster, Done, LinkDown, NotDone};
+use levee_core::gateway::{Accomplished, Answer, Backlogs, Cluster, Done, LinkDown, NotDone};
 use levee_core::ports::Runtime;
 use levee_core::shared::SharedBlocks;
 use levee_core::sync::Listener;
@@ -79,6 +79,7 @@ pub struct TestLinks {
     pub volume: VolumeId,
     pub epoch: Epoch,
     pub shared: Option<SharedBlocks>,
+    pub backlogs: Backlogs,
 }
 
 impl Cluster for TestLinks {
@@ -123,6 +124,10 @@ impl Cluster for TestLinks {
             drop(nodes);
             deliver();
         });
+    }
+
+    fn backlogs(&self) -> &Backlogs {
+        &self.backlogs
     }
 
     fn change(&self, changes: Vec<ReplicaChange>) -> impl Future<Output = Result<ChangedReplicas, NotDone>> + 'static {
