@@ -26,11 +26,10 @@ struct Progress {
 }
 
 impl Backlogs {
-    /// Only reads and writes report their time at the replica, so other responses are ignored.
+    /// Only reads and writes report their time at the replica. All the time of others, such as repairs, counts.
     pub(super) fn record(&self, link: LinkEnd, reply: &Reply, sent: Duration, now: Duration) {
-        if let Reply::Read { spent, .. } | Reply::Written { spent } = reply
-            && now > sent + spent.waiting() + spent.disk() + BACKLOG_TIME
-        {
+        let spent = reply.spent();
+        if now > sent + spent.waiting() + spent.disk() + BACKLOG_TIME {
             self.0.borrow_mut().insert(link, Progress { sent, answered: now });
         }
     }
@@ -58,5 +57,8 @@ mod tests {
         let progress = [999, 1000, 1001].map(|sent| backlogs.progress_towards(link, ms(sent)));
         assert_eq!(progress, [None, Some(ms(2000)), Some(ms(2000))]);
         assert_eq!(backlogs.progress_towards((NodeId(1), 1), ms(1000)), None);
+
+        backlogs.record(link, &Reply::Done, ms(1000), ms(3000));
+        assert_eq!(backlogs.progress_towards(link, ms(1000)), Some(ms(3000)));
     }
 }
