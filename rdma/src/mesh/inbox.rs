@@ -4,12 +4,13 @@
 //! every batch either prevents that sleep or finds `SLEEPING`, and only the first one that does writes to the eventfd.
 
 use super::batch::Batch;
+use super::sync::atomic::Ordering::Relaxed;
+use super::sync::atomic::{AtomicU8, AtomicU64};
+use super::sync::{Mutex, MutexGuard};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
-use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicU8, AtomicU64};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::PoisonError;
 
 /// The receiver will check for messages before it sleeps.
 const POLLING: u8 = 0;
@@ -99,30 +100,5 @@ impl Inbox {
 
     fn lock(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_first_batch_for_a_sleeping_receiver_wakes_it() {
-        let inbox = Inbox::new().unwrap();
-        inbox.open().unwrap();
-        let wake_ups_for_three_batches = || {
-            (0..3).for_each(|_| assert!(inbox.post(&mut Batch::default())));
-            assert!(!inbox.enable_wake_up());
-            inbox.receive(&mut Batch::default());
-            // Reading a counter of zero would block.
-            inbox.event.write(1).unwrap();
-            inbox.event.read().unwrap() - 1
-        };
-        assert_eq!(wake_ups_for_three_batches(), 0);
-        assert!(inbox.enable_wake_up());
-        assert_eq!(wake_ups_for_three_batches(), 1);
-        assert!(inbox.enable_wake_up());
-        inbox.disable_wake_up();
-        assert_eq!(wake_ups_for_three_batches(), 0);
     }
 }

@@ -13,3 +13,6 @@ pub(crate) mod calls;
 pub(crate) mod endpoint;
 mod inbox;
 pub(crate) mod outbox;
+
+// `tests/e2e/arm64/loom` builds the inbox with loom's types instead.
+use std::sync;
