@@ -1,6 +1,6 @@
 //! The cluster as a gateway sees it: what it asks of daemons and of the meta server, and what they answer.
 
-use super::peers::Backlogs;
+use super::backlogs::Backlogs;
 use crate::shared::SharedBlocks;
 use crate::sync::Listener;
 use levee_buffer::Bytes;

@@ -19,6 +19,7 @@
 //! `snapshots`, `clones`, `packs`, `peers` (what is asked of daemons and of the meta server), `volume` and `chunk`
 //! (what is known).
 
+mod backlogs;
 mod chunk;
 mod clones;
 mod cluster;
@@ -35,11 +36,11 @@ mod takeover;
 mod upkeep;
 mod volume;
 
+pub use backlogs::Backlogs;
 pub use chunk::{Completed, RoundTrip};
 pub use cluster::{Accomplished, Answer, Cluster, Done, LinkDown, NotDone};
 pub use io::NoSpace;
 pub use opened::check;
-pub use peers::Backlogs;
 pub use report::GatewayReport;
 pub use snapshots::NotCounted;
 pub use upkeep::Scrubbed;

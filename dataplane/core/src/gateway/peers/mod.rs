@@ -4,7 +4,6 @@
 //! has fenced us; a daemon was started again; a replica is not what it was. Callers are told only what they have to
 //! decide about ([`PeerError`]).
 
-mod backlogs;
 mod backup;
 mod disks;
 mod evictions;
@@ -18,7 +17,6 @@ mod replica_list;
 mod session;
 pub mod window;
 
-pub use backlogs::Backlogs;
 pub use disks::{ByCore, Named};
 pub use fragments::OpenFragment;
 pub use hedge::hedged;
@@ -28,12 +26,12 @@ pub use session::{
 };
 pub use window::Permit;
 
+use super::backlogs::BACKLOG_TIME;
 use super::chunk::{Chunk, Slot, Swap};
 use super::cluster::{Answer, Cluster, LinkDown};
 use super::volume::{Volume, count};
 use crate::ports::Runtime;
 use crate::sync::{Event, Listener, oneshot};
-use backlogs::BACKLOG_TIME;
 use levee_buffer::Bytes;
 use levee_proto::api::{FragmentInfo, ReplicaPlace};
 use levee_proto::wire::{ReplicaSummary, Reply, Request, Status};

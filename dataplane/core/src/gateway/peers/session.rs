@@ -4,10 +4,10 @@
 //! the disk's replicas are behind, and it starts over. When the link to a daemon breaks, the sessions with all its
 //! disks end. An answer that comes after that is dropped.
 
-use super::backlogs::Backlogs;
 use super::evictions::Evictions;
 use super::replica_list::ReplicaList;
 use super::window::Window;
+use crate::gateway::backlogs::Backlogs;
 use crate::gateway::chunk::{Chunk, Completed, Held, Slot, Slots, WriteOp};
 use crate::gateway::cluster::{Answer, LinkDown};
 use crate::ports::{Completer, Runtime};
