@@ -12,6 +12,8 @@ pub(crate) mod batch;
 pub(crate) mod calls;
 pub(crate) mod endpoint;
 mod inbox;
+#[cfg(test)]
+mod inbox_tests;
 pub(crate) mod outbox;
 
 // `tests/e2e/arm64/loom` builds the inbox with loom's types instead.
