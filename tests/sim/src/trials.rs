@@ -111,8 +111,7 @@ impl Load {
         for node in world.nodes() {
             world.net().set_service_time(node.id, Duration::from_micros(500 + world.below(4000)));
         }
-        let has_slow_disks = world.one_in(3);
-        if has_slow_disks {
+        if world.one_in(3) {
             // Like hard disks under load: all are slow, and some take twice as long as others.
             // With a paged index a write takes several disk reads more, and has to stay below the answer timeout.
             let is_paged = world.setup().index_memory != u64::MAX;
@@ -132,11 +131,8 @@ impl Load {
         // These chunks may be on idle disks, or belong to idle volumes, whose links still have a backlog.
         let (devices, next): (Vec<_>, _) =
             (world.guests().iter().filter_map(Guest::device).collect(), BASE + STRIPE_UNIT);
-        // A slow disk needs over a second for a volume's first writes, and has not yet shown it that it is normal.
-        if !has_slow_disks {
-            let writes = devices.iter().map(|device| device.gateway.write(next, Bytes::from(vec![0; BLOCK_SIZE])));
-            join_all(writes).await.into_iter().try_for_each(|done| done.map_err(|e| format!("{e:?}")))?;
-        }
+        let writes = devices.iter().map(|device| device.gateway.write(next, Bytes::from(vec![0; BLOCK_SIZE])));
+        join_all(writes).await.into_iter().try_for_each(|done| done.map_err(|e| format!("{e:?}")))?;
         world.rt().sleep(Duration::from_secs(3)).await;
         world.nodes().iter().for_each(|node| world.net().set_service_time(node.id, Duration::ZERO));
         faults::end_slowness(world);

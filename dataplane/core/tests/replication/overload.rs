@@ -64,6 +64,22 @@ fn a_copy_is_not_abnormally_slow_if_most_others_are_nearly_as_slow() {
 }
 
 #[test]
+fn a_first_write_evicts_no_copy_that_is_twice_as_slow_as_the_others() {
+    for ms in [300, 450, 600] {
+        scenario(2, move |world| async move {
+            let gateway = gateway_with_paces(&world, 1).await;
+            pass(&world, 5000).await;
+            for (node, ms) in (1..).zip([ms, ms, 2 * ms]) {
+                world.disk(NodeId(node)).set_pace(world.rt(), Duration::from_millis(ms), Duration::from_millis(ms));
+            }
+            put(&world, &gateway, 2, 2).await;
+            pass(&world, 5000).await;
+            assert_eq!((gateway.report().evictions, gateway.health().degraded), (0, 0), "{ms} ms");
+        });
+    }
+}
+
+#[test]
 fn a_busy_copy_misses_nothing_of_a_new_chunk() {
     scenario(2, |world| async move {
         world.enlarge(1 << 30);

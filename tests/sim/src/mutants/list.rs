@@ -164,6 +164,7 @@ pub const MUTANTS: &[&str] = &[
     "the only source is evicted",
     "the order begins with the chunk",
     "the source of a comparison is whole",
+    "the timeout ignores slow neighbours",
     "unacknowledged writes hide",
     "unfenced epoch served",
     "unpaced writes starve a move",
@@ -348,6 +349,10 @@ pub const FOUND_BY_TEST: &[(&str, &str)] = &[
         "store::segments::tests::a_segment_with_an_outdated_page_is_kept_until_a_later_checkpoint_is_durable",
     ),
     ("what a copy lost is not compared", "damage::a_copy_that_lost_part_of_its_log_is_no_witness_and_is_made_whole"),
+    (
+        "the timeout ignores slow neighbours",
+        "overload::a_first_write_evicts_no_copy_that_is_twice_as_slow_as_the_others",
+    ),
     ("a backlog evicts its copy", "overload::a_stream_is_slowed_to_the_rate_of_the_slowest_normal_copy"),
     (
         "a repair clears later damage",

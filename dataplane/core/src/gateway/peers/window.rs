@@ -169,6 +169,11 @@ impl Window {
         now.saturating_sub(self.working_until.get())
     }
 
+    /// For how long a normal disk may be silent. A volume's first request has only this to go by.
+    pub fn normal_gap(&self) -> Duration {
+        self.normal_latency.get() * WRITES_PER_GAP
+    }
+
     /// The disk has had no chance to show that until then.
     pub fn excuse_silence(&self, until: Duration) {
         self.working_until.set(self.working_until.get().max(until));

@@ -79,7 +79,12 @@ impl<R: Runtime, C: Cluster> SlowDisks<R, C> {
         if session.is_overdue(now, limit * BACKGROUND_FACTOR, false) {
             return true;
         }
-        if !session.is_overdue(now, if is_busy { limit * BUSY_FACTOR } else { limit }, true) {
+        let timeout = match is_busy {
+            true => limit * BUSY_FACTOR,
+            false if crate::mutant!("the timeout ignores slow neighbours") => limit,
+            false => limit.max(session.window.normal_gap()),
+        };
+        if !session.is_overdue(now, timeout, true) {
             return false;
         }
         let may_be_spared = !crate::mutant!("a disk is left behind though it is needed");
