@@ -15,7 +15,7 @@ use levee_core::ports::Runtime;
 use levee_core::sync::timeout;
 use levee_core::{mutant, reached};
 use levee_meta_state::{AcceptLoss, Decider, Parent, Recover, SetDisk, State};
-use levee_proto::api::{DiskState, HoldReason};
+use levee_proto::api::{DiskState, HoldReason, MAX_COPIES};
 use levee_proto::{ChunkId, ConfigNo, Version, VolumeId};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -151,7 +151,7 @@ fn is_possible(world: &World, old: &State) -> bool {
     let ids = |state: &State| state.volume_ids().collect::<Vec<_>>();
     ids(&now) == ids(old)
         && ids(old).into_iter().all(|id| kept(&now, id) == kept(old, id) && changes(&now, old, id) <= MAX_CHANGES)
-        && ids(old).into_iter().all(|id| dead_members_fit(&now, old, id))
+        && ids(old).into_iter().all(|id| former_members_fit(world, &now, old, id))
         && ids(old).into_iter().all(|id| are_same_or_packed(&now, old, id))
         && if loses_packs(&now, old) {
             are_all_disks_awaited(world, &now, old)
@@ -217,12 +217,19 @@ fn changes(now: &State, old: &State, id: VolumeId) -> u32 {
 }
 
 /// A dead disk cannot report that its replica has left, and a set has room for only one member more than its copies.
-fn dead_members_fit(now: &State, old: &State, id: VolumeId) -> bool {
+/// Replicas that have left but are not yet deleted also return. Only daemons that can change copies take more of them.
+fn former_members_fit(world: &World, now: &State, old: &State, id: VolumeId) -> bool {
     let (Some(volume), Some(before)) = (now.volume(id), old.volume(id)) else { return true };
+    let most = usize::from(if world.setup().software().is_some() { MAX_COPIES } else { volume.copies }) + 1;
     volume.chunks.iter().filter(|(index, chunk)| chunk.id == before.chunks[index].id).all(|(index, chunk)| {
         let left = before.chunks[index].replicas.iter().filter(|place| !chunk.replicas.contains(place));
         let dead = left.filter(|place| now.disk(place.disk).is_none_or(|disk| disk.state() == DiskState::Dead));
-        chunk.replicas.len() + dead.count() <= usize::from(volume.copies) + 1
+        let undeleted = now.disks().filter(|(_, disk)| {
+            let has_it = disk.retired.contains_key(&chunk.id) || disk.deletes.iter().any(|it| it.chunk == chunk.id);
+            has_it && disk.state() != DiskState::Dead
+        });
+        let members = chunk.replicas.len() + dead.count();
+        members <= usize::from(volume.copies) + 1 && members + undeleted.count() <= most
     })
 }
 

@@ -29,6 +29,12 @@ fn a_shard_that_fails_at_the_end_of_a_hang_is_restarted() {
     assert_eq!(Simulation::Cluster.run(1_799_199, false).failure, None);
 }
 
+/// Five replicas of a chunk are on the disks, and the daemons are of a release that takes only four.
+#[test]
+fn the_meta_servers_do_not_go_back_to_a_set_that_needs_an_operator() {
+    assert_eq!(Simulation::Cluster.run(1_887_865, false).failure, None);
+}
+
 #[test]
 fn clusters_survive_what_happens_to_them() {
     for seed in SEEDS {
