@@ -1,12 +1,14 @@
 """`levee libvirt-hook`, called as libvirt calls it. `libvirt-test` has the real libvirt."""
 
 import subprocess
+from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
 from framework.commands import clean_environment
 from framework.paths import BIN
+from framework.wait import wait_until
 
 
 def disk_socket(domain):
@@ -36,7 +38,14 @@ def test_libvirt_hook(cluster):
     source = output("qemu", "vm", "--libvirt")
     started.levee("volume", "detach", "vm")
 
-    hook("node-1", "prepare", source)
+    # At boot, libvirt may start a guest before the storage daemon works.
+    started.kill("node-1")
+    wait_until("the node to be down", lambda: any(it["state"] == "down" for it in started.levee("node", "list")))
+    with ThreadPoolExecutor() as pool:
+        prepared = pool.submit(hook, "node-1", "prepare", source)
+        assert not wait([prepared], timeout=2).done
+        started.levee("up", "--detach")
+        prepared.result()
     hook("node-1", "start", source)
     assert place() == ("node-1", None) and disk_socket(source).is_socket()
     target = hook("node-2", "migrate", source)

@@ -1,7 +1,7 @@
 //! Finds nodes, and those of this host.
 
-use anyhow::{Context, Result, bail};
-use levee_api_client::MetaClient;
+use anyhow::{Context, Result, anyhow, bail};
+use levee_api_client::{ClientError, MetaClient, wait_for};
 use levee_proto::NodeId;
 use levee_proto::api::{NodeCondition, NodeInfo, NodeState, ProblemKind};
 use nix::sys::stat::Mode;
@@ -18,6 +18,37 @@ pub struct Place {
     /// `None`: a node of this host.
     pub node: Option<String>,
     pub timeout: Duration,
+}
+
+impl Place {
+    /// Waits for the meta servers, and for the storage daemon if it belongs to this host. After a boot they may still
+    /// be starting, and neither systemd nor libvirt repeats a mount or a guest's start that has failed.
+    pub async fn wait_until_up(&self, meta: &MetaClient) -> Result<()> {
+        let mut obstacle = None;
+        wait_for(self.timeout, async || {
+            obstacle = self.obstacle(meta).await;
+            anyhow::Ok(obstacle.is_none().then_some(()))
+        })
+        .await?;
+        obstacle.map_or(Ok(()), Err)
+    }
+
+    /// What waiting may cure. Other errors are left to the requests that follow.
+    async fn obstacle(&self, meta: &MetaClient) -> Option<anyhow::Error> {
+        let mut own = match meta.nodes().await {
+            Ok(nodes) => nodes,
+            Err(error @ ClientError::Unreachable { .. }) => return Some(error.into()),
+            Err(error) => return error.is(ProblemKind::Unavailable).then(|| error.into()),
+        };
+        if let Some(name) = &self.node {
+            own = named(&own, name).into_iter().cloned().collect();
+        }
+        own.retain(|node| !node.removed && has_local_address(node));
+        let name = own.first()?.name.clone();
+        own.retain(may_be_up);
+        let error = || anyhow!("the storage daemon of {name} on this host is not running: see `levee node list`");
+        first_running(meta, own).await.is_none().then(error)
+    }
 }
 
 /// A node of this machine.
@@ -74,10 +105,14 @@ fn may_be_up(node: &NodeInfo) -> bool {
 
 /// Whether a node runs on this machine: only here can its address be listened at.
 pub fn is_here(node: &NodeInfo) -> bool {
+    may_be_up(node) && has_local_address(node)
+}
+
+fn has_local_address(node: &NodeInfo) -> bool {
     let address = host_of(node).and_then(|host| host.parse::<IpAddr>().ok());
     // With `ip_nonlocal_bind` any address can be bound, but it cannot be the source of a route. Nothing is sent.
     let route = |address| UdpSocket::bind((address, 0)).and_then(|socket| socket.connect(socket.local_addr()?));
-    may_be_up(node) && address.is_some_and(|address| route(address).is_ok())
+    address.is_some_and(|address| route(address).is_ok())
 }
 
 /// The address or name of a node's host.

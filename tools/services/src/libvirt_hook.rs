@@ -69,6 +69,10 @@ struct Host {
 impl Host {
     async fn find(args: &Options, config: &dyn ClusterConfig) -> Result<Host> {
         let meta = config.connect()?;
+        // These also run at boot, for guests that start or resume by themselves.
+        if matches!(args.operation.as_str(), "prepare" | "restore") {
+            args.place.wait_until_up(&meta).await?;
+        }
         let node =
             nodes::local_node(&meta, nodes::name_of(&meta, args.place.node.as_deref()).await?.as_deref()).await?;
         Ok(Host { meta, node, timeout: args.place.timeout })

@@ -109,6 +109,10 @@ impl Server<'_> {
             ensure!(!waits, "'{0}' is mapped with other options, and waits: run `levee map --restart {0}`", self.name);
             wait_unused(self.name, &dead.device).await?;
         }
+        tokio::select! {
+            up = place.wait_until_up(meta) => up?,
+            () = self.signals.next() => bail!("'{}' was not mapped: the wait for the cluster was cancelled", self.name),
+        }
         let full_name = meta.full_name(name).await?;
         meta.pin_project().await?;
         let is_migrating = *exclusive && !migratable && meta.volume(name).await?.migration.is_some();
