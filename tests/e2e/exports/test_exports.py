@@ -56,16 +56,19 @@ def test_map_at_boot(cluster):
     own.levee("volume", "create", name, "--size", "1M", "--copies", "1")
     own.kill("node-1")
     assert "node-1 on this host is not running" in refusal(own, "map", name, "--timeout", "1s")
-    own.kill("meta-1")
-    with own.serve("map", name, "--foreground", "--backend", "loop", "--timeout", "5m") as mapping:
-        try:
-            for daemon in "meta-1", "node-1":
-                with pytest.raises(subprocess.TimeoutExpired):
-                    mapping.wait(3)
-                own.levee("up", "--detach", daemon)
-            assert f"/dev/levee/{name}".encode() in mapping.stdout.readline()
-        finally:
-            mapping.terminate()
+    assert "no volume" in refusal(own, "map", f"{name}-mistyped", "--timeout", "5m")
+    for options in ["--foreground"], []:
+        own.levee("down", "--kill")
+        with own.serve("map", name, *options, "--backend", "loop", "--timeout", "5m") as mapping:
+            try:
+                for daemon in "meta-1", "node-1":
+                    with pytest.raises(subprocess.TimeoutExpired):
+                        mapping.wait(2)
+                    own.levee("up", "--detach", daemon)
+                assert f"/dev/levee/{name}".encode() in mapping.stdout.readline()
+                own.levee("unmap", name)
+            finally:
+                mapping.terminate()
 
 
 @pytest.mark.guest

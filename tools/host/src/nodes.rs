@@ -22,11 +22,12 @@ pub struct Place {
 
 impl Place {
     /// Waits for the meta servers, and for the storage daemon if it belongs to this host. After a boot they may still
-    /// be starting, and neither systemd nor libvirt repeats a mount or a guest's start that has failed.
-    pub async fn wait_until_up(&self, meta: &MetaClient) -> Result<()> {
+    /// be starting, and neither systemd nor libvirt repeats a mount or a guest's start that has failed. Nothing is
+    /// waited for once `volume` is known not to exist.
+    pub async fn wait_until_up(&self, meta: &MetaClient, volume: Option<&str>) -> Result<()> {
         let mut obstacle = None;
         wait_for(self.timeout, async || {
-            obstacle = self.obstacle(meta).await;
+            obstacle = self.obstacle(meta, volume).await;
             anyhow::Ok(obstacle.is_none().then_some(()))
         })
         .await?;
@@ -34,12 +35,17 @@ impl Place {
     }
 
     /// What waiting may cure. Other errors are left to the requests that follow.
-    async fn obstacle(&self, meta: &MetaClient) -> Option<anyhow::Error> {
+    async fn obstacle(&self, meta: &MetaClient, volume: Option<&str>) -> Option<anyhow::Error> {
         let mut own = match meta.nodes().await {
             Ok(nodes) => nodes,
             Err(error @ ClientError::Unreachable { .. }) => return Some(error.into()),
             Err(error) => return error.is(ProblemKind::Unavailable).then(|| error.into()),
         };
+        if let Some(name) = volume
+            && meta.volume(name).await.is_err_and(|error| error.is(ProblemKind::NotFound))
+        {
+            return None;
+        }
         if let Some(name) = &self.node {
             own = named(&own, name).into_iter().cloned().collect();
         }

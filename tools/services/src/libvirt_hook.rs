@@ -71,7 +71,7 @@ impl Host {
         let meta = config.connect()?;
         // These also run at boot, for guests that start or resume by themselves.
         if matches!(args.operation.as_str(), "prepare" | "restore") {
-            args.place.wait_until_up(&meta).await?;
+            args.place.wait_until_up(&meta, None).await?;
         }
         let node =
             nodes::local_node(&meta, nodes::name_of(&meta, args.place.node.as_deref()).await?.as_deref()).await?;

@@ -60,7 +60,11 @@ pub async fn map(
     // while its successor could not work.
     let meta = config.connect()?;
     match record.and_then(|record| record.session).filter(|_| is_continued) {
-        None => _ = meta.volume(&args.volume).await?,
+        None => {
+            // Also here, so that cancelling the command ends the wait.
+            args.place.wait_until_up(&meta, Some(&args.volume)).await?;
+            meta.volume(&args.volume).await?;
+        }
         Some(session) => {
             let is_ours = resume::if_still_ours(&meta, &args.volume, &session).await?.is_some();
             ensure!(is_ours || live.is_none(), "'{name}' was detached since it was mapped: unmap it, and map it again");

@@ -110,7 +110,7 @@ impl Server<'_> {
             wait_unused(self.name, &dead.device).await?;
         }
         tokio::select! {
-            up = place.wait_until_up(meta) => up?,
+            up = place.wait_until_up(meta, Some(name)) => up?,
             () = self.signals.next() => bail!("'{}' was not mapped: the wait for the cluster was cancelled", self.name),
         }
         let full_name = meta.full_name(name).await?;
