@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A request that has spent this long outside of its replica was in a backlog.
-pub const BACKLOG_TIME: Duration = Duration::from_millis(200);
+const BACKLOG_TIME: Duration = Duration::from_millis(200);
 
 /// A node, and one of its cores.
 pub type LinkEnd = (NodeId, u16);

@@ -68,7 +68,7 @@ fn a_first_write_evicts_no_copy_that_is_twice_as_slow_as_the_others() {
     for ms in [300, 450, 600] {
         scenario(2, move |world| async move {
             let gateway = gateway_with_paces(&world, 1).await;
-            pass(&world, 5000).await;
+            pass(&world, 6000).await;
             for (node, ms) in (1..).zip([ms, ms, 2 * ms]) {
                 world.disk(NodeId(node)).set_pace(world.rt(), Duration::from_millis(ms), Duration::from_millis(ms));
             }

@@ -35,6 +35,14 @@ fn the_meta_servers_do_not_go_back_to_a_set_that_needs_an_operator() {
     assert_eq!(Simulation::Cluster.run(1_887_865, false).failure, None);
 }
 
+/// All disks take over 100 ms per operation, when a volume creates its first replicas or writes to them.
+#[test]
+fn the_first_requests_of_a_volume_evict_no_slow_disk() {
+    for seed in [1_873_015, 1_892_871] {
+        assert_eq!(Simulation::Cluster.run(seed, false).failure, None, "seed {seed}");
+    }
+}
+
 #[test]
 fn clusters_survive_what_happens_to_them() {
     for seed in SEEDS {

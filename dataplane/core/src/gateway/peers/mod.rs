@@ -26,7 +26,6 @@ pub use session::{
 };
 pub use window::Permit;
 
-use super::backlogs::BACKLOG_TIME;
 use super::chunk::{Chunk, Slot, Swap};
 use super::cluster::{Answer, Cluster, LinkDown};
 use super::volume::{Volume, count};
@@ -36,7 +35,7 @@ use levee_buffer::Bytes;
 use levee_proto::api::{FragmentInfo, ReplicaPlace};
 use levee_proto::wire::{ReplicaSummary, Reply, Request, Status};
 use levee_proto::{ChunkId, DiskId, NodeId, Seq, VolumeId};
-use session::{Call, Recipient};
+use session::{Call, LATE, Recipient};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -275,7 +274,8 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
             let now = this.volume.rt.recently();
             match &answer {
                 Err(LinkDown(why)) => this.lose_node(session.node, why),
-                Ok((reply, _)) if now.saturating_sub(call.sent) > BACKLOG_TIME => {
+                Ok((reply, _)) if now.saturating_sub(call.sent) > LATE => {
+                    session.record_late(&call, now);
                     this.cluster.backlogs().record((session.node, call.core), reply, call.sent, now);
                 }
                 Ok(_) => {}

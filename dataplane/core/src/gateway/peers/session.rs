@@ -21,7 +21,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 /// A copy that has not answered a read for so long is late.
-const LATE: Duration = Duration::from_millis(50);
+pub(super) const LATE: Duration = Duration::from_millis(50);
+/// For so long a late response is remembered.
+const SLOWEST_LIFETIME: Duration = Duration::from_secs(3);
 /// A disk counts as full for so long after it has refused a request for lack of space.
 const FULL_FOR: Duration = Duration::from_secs(2);
 
@@ -171,6 +173,8 @@ pub struct Session {
     pub window: Rc<Window>,
     /// When it was last asked for something.
     asked: Cell<Duration>,
+    /// How long its slowest recent response to guests took, and when that is forgotten.
+    slowest: Cell<(Duration, Duration)>,
     /// It was slow to answer a read: others are preferred until then.
     pub shunned_until: Cell<Duration>,
     pub evictions: Evictions,
@@ -198,6 +202,7 @@ impl Session {
             next_call: Cell::new(0),
             window: Window::new(write_window),
             asked: Cell::new(Duration::ZERO),
+            slowest: Cell::default(),
             shunned_until: Cell::new(Duration::ZERO),
             evictions: Evictions::default(),
             needed_at: Cell::default(),
@@ -314,6 +319,20 @@ impl Session {
         }
         let at = calls.binary_search_by_key(&id, |call| call.id).ok()?;
         calls.remove(at)
+    }
+
+    /// Records a response that took longer than [`LATE`].
+    pub(super) fn record_late(&self, call: &Call, now: Duration) {
+        let took = now.saturating_sub(call.sent);
+        if call.is_awaited && took >= self.slowest_response(now) {
+            self.slowest.set((took, now + SLOWEST_LIFETIME));
+        }
+    }
+
+    /// Zero if guests have not had a late response from this disk recently.
+    pub fn slowest_response(&self, now: Duration) -> Duration {
+        let (took, until) = self.slowest.get();
+        if now < until { took } else { Duration::ZERO }
     }
 
     /// Fails a request that is not sent, soon.

@@ -164,14 +164,14 @@ impl Window {
         self.peak.get().filter(|(_, at)| now < *at + PEAK_LIFETIME).map(|(latency, _)| latency)
     }
 
+    /// Whether the disk has certainly completed no write for this long.
+    pub fn is_idle_for(&self, time: Duration, now: Duration) -> bool {
+        self.peak.get().is_none_or(|(_, at)| at + PEAK_LIFETIME + time <= now)
+    }
+
     /// For how long the disk has not shown that it works at a normal rate.
     pub fn silent_for(&self, now: Duration) -> Duration {
         now.saturating_sub(self.working_until.get())
-    }
-
-    /// For how long a normal disk may be silent. A volume's first request has only this to go by.
-    pub fn normal_gap(&self) -> Duration {
-        self.normal_latency.get() * WRITES_PER_GAP
     }
 
     /// The disk has had no chance to show that until then.

@@ -25,6 +25,11 @@ use tracing::warn;
 const BACKGROUND_FACTOR: u32 = 40;
 /// The same for a disk that completes writes at a normal rate.
 const BUSY_FACTOR: u32 = 10;
+/// The most for a disk that was idle.
+const IDLE_FACTOR: u32 = 3;
+/// Such a disk may take this many times as long as another: it may be three times slower, and have to write another
+/// batch and both copies of its segment list first.
+const IDLE_SPREAD: u32 = 12;
 /// How often it is looked at whether a late disk can still not be done without.
 const SPARE_FOR: Duration = Duration::from_millis(250);
 /// How often outstanding requests are looked at.
@@ -79,11 +84,7 @@ impl<R: Runtime, C: Cluster> SlowDisks<R, C> {
         if session.is_overdue(now, limit * BACKGROUND_FACTOR, false) {
             return true;
         }
-        let timeout = match is_busy {
-            true => limit * BUSY_FACTOR,
-            false if crate::mutant!("the timeout ignores slow neighbours") => limit,
-            false => limit.max(session.window.normal_gap()),
-        };
+        let timeout = if is_busy { limit * BUSY_FACTOR } else { self.timeout_of_silent(session, now) };
         if !session.is_overdue(now, timeout, true) {
             return false;
         }
@@ -101,6 +102,22 @@ impl<R: Runtime, C: Cluster> SlowDisks<R, C> {
         }
         // Disks that have paused together do not all resume at the same moment.
         now >= session.needed_at.get() + limit
+    }
+
+    /// A disk that this volume has not written to lately has had no chance to show a normal rate. It is compared with
+    /// the others instead, so that it is not evicted for being the slowest of several slow disks.
+    fn timeout_of_silent(&self, session: &Session, now: Duration) -> Duration {
+        let limit = self.volume.options.answer_timeout;
+        let most = limit * IDLE_FACTOR;
+        if !session.window.is_idle_for(most, now)
+            || !session.is_overdue(now, limit, true)
+            || crate::mutant!("the timeout ignores slow neighbours")
+        {
+            return limit;
+        }
+        let others = self.peers.sessions().into_iter().filter(|other| other.disk != session.disk);
+        let slowest = others.map(|other| other.slowest_response(now)).max().unwrap_or_default();
+        (slowest * IDLE_SPREAD).clamp(limit, most)
     }
 
     /// The disk is waited for, but only by the chunks that need it: once its window is full, others bypass it.
