@@ -40,6 +40,33 @@ has_libclang() {
         compgen -G '/usr/lib/llvm-*/lib/clang/*/include/stddef.h' >/dev/null
 }
 
+# The URI of the configured mirror that serves release $1.
+main_mirror() {
+    LC_ALL=C apt-get indextargets --format '$(RELEASE) $(REPO_URI)' 'Created-By: Packages' 2>/dev/null |
+        sed -n "s,^$1 ,,p" | sed -n 1p
+}
+
+# install_debian SUITE DIRECTORY OPTION...: runs mmdebstrap with this machine's mirror, and the suite's backports.
+install_debian() {
+    local suite=$1 mirror log
+    mirror=$(. /etc/os-release && main_mirror "$VERSION_CODENAME")
+    [ -n "$mirror" ] || die "cannot tell which mirror serves Debian"
+    say "$SELF: installing Debian $suite"
+    log=$(mmdebstrap --dpkgopt=force-unsafe-io "${@:3}" "$suite" "$2" "deb $mirror $suite"{,-backports}' main' 2>&1) ||
+        die "mmdebstrap failed: $(tail -n 20 <<<"$log")"
+}
+
+# QEMU knows reconnection in milliseconds since 9.2, in seconds before.
+qemu_reconnect_option() {
+    local version
+    version=$("${QEMU:-qemu-system-x86_64}" --version | sed -n 's/.*version \([0-9]*\)\.\([0-9]*\).*/\1 \2/p')
+    if [ "$(printf '%s\n' "9 2" "$version" | sort -V | head -n 1)" = "9 2" ]; then
+        echo reconnect-ms=100
+    else
+        echo reconnect=1
+    fi
+}
+
 # Debian keeps mkfs and its like where an ordinary user's PATH does not look.
 PATH=$PATH:/usr/sbin:/sbin
 

@@ -4,19 +4,16 @@ import json
 import os
 import re
 import subprocess
-import time
 from contextlib import contextmanager
 from pathlib import Path
 
+from framework.console import Console
 from framework.paths import ROOT, TARGET
 
 HERE = Path(__file__).parent
 IMAGES = TARGET / "guest"
-# Of one command.
-TIMEOUT_S = 600
 # Ends a guest that has outlived its test.
 LIFETIME_S = 4 * 3600
-STATUS = re.compile(r"^@status (\d+)\n", re.MULTILINE)
 INITIATOR = "iqn.2026-01.com.example:guest"
 NETWORK = ("-netdev", "user,id=net,ipv6=off", "-device", "virtio-net-pci,netdev=net,romfile=")
 # More requests than fio has in flight, so some of them began after the kill.
@@ -30,45 +27,7 @@ def prepare():
     subprocess.run([HERE / "guest-programs"], check=True)
 
 
-class Guest:
-    def __init__(self, process, console, log):
-        self.process, self.console, self.log = process, console, log
-        # The guest reports the end of its boot like that of a command.
-        self.pending = "boot"
-        self.consumed = 0
-
-    def start(self, command):
-        if self.pending:
-            self.finish()
-        self.pending = command
-        self.console.write(f"{command}\n".encode())
-
-    def result(self):
-        """Waits for the pending command, and returns its status and output."""
-        deadline = time.monotonic() + TIMEOUT_S
-        while not (status := STATUS.search(text := self.log.read_text(errors="replace"), self.consumed)):
-            assert self.process.poll() is None, f"the guest ended during `{self.pending}`: {text[self.consumed :]}"
-            assert time.monotonic() < deadline, f"`{self.pending}` timed out: {text[self.consumed :]}"
-            time.sleep(0.05)
-        output = text[self.consumed : status.start()].strip()
-        self.pending, self.consumed = None, status.end()
-        return int(status[1]), output
-
-    def finish(self):
-        """Returns the output of the pending command, which must succeed."""
-        command = self.pending
-        status, output = self.result()
-        assert status == 0, f"`{command}` exited with status {status}: {output}"
-        return output
-
-    def run(self, command):
-        self.start(command)
-        return self.finish()
-
-    def attempt(self, command):
-        self.start(command)
-        return self.result()
-
+class Guest(Console):
     def kernel_errors(self, device="sd"):
         """Linux reports a failed request as `I/O error, dev sda`, or with another kind of error."""
         return re.findall(rf".*(?:error, dev {device}|OCFS2: ERROR|Call Trace).*", self.run("dmesg"))
