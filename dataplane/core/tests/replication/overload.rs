@@ -1,13 +1,15 @@
 //! Load and short pauses are no failures: copies that work slow the guest down, and those that recover are used again.
 
-use crate::cases::{N2, N3, assert_heals, get, healthy, pass, put, scenario};
-use crate::world::{TestGateway, VOLUME, World};
+use crate::cases::{N1, N2, N3, assert_heals, get, healthy, pass, put, scenario};
+use crate::world::{Fate, TestGateway, VOLUME, World};
 use levee_buffer::Bytes;
 use levee_core::gateway::Options;
 use levee_core::ports::Runtime;
 use levee_core::sync::join_all;
+use levee_proto::wire::Request;
 use levee_proto::{BLOCK_SIZE, DiskId, NodeId};
 use std::cell::Cell;
+use std::rc::Rc;
 use std::time::Duration;
 
 const REQUEST: usize = 128 << 10;
@@ -77,6 +79,21 @@ fn a_first_write_evicts_no_copy_that_is_twice_as_slow_as_the_others() {
             assert_eq!((gateway.report().evictions, gateway.health().degraded), (0, 0), "{ms} ms");
         });
     }
+}
+
+#[test]
+fn a_copy_is_not_evicted_while_its_link_works_off_earlier_requests() {
+    scenario(2, |world| async move {
+        let (gateway, queued) = (gateway_with_paces(&world, 1).await, Rc::new(Cell::new(0)));
+        let place = queued.clone();
+        world.rule(move |_, node, request| match request {
+            Request::Read { .. } if node == N1 => Fate::Slow(300 * (place.replace(place.get() + 1) + 1)),
+            _ => Fate::Deliver,
+        });
+        join_all((0..8).map(|_| get(&world, &gateway, 1))).await;
+        pass(&world, 3000).await;
+        assert_eq!((queued.get(), gateway.report().evictions), (8, 0));
+    });
 }
 
 #[test]

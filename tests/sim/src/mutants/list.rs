@@ -353,6 +353,10 @@ pub const FOUND_BY_TEST: &[(&str, &str)] = &[
         "the timeout ignores slow neighbours",
         "overload::a_first_write_evicts_no_copy_that_is_twice_as_slow_as_the_others",
     ),
+    (
+        "a disk is blamed for the backlog of its link",
+        "overload::a_copy_is_not_evicted_while_its_link_works_off_earlier_requests",
+    ),
     ("a backlog evicts its copy", "overload::a_stream_is_slowed_to_the_rate_of_the_slowest_normal_copy"),
     (
         "a repair clears later damage",
