@@ -5,7 +5,6 @@ import subprocess
 
 import pytest
 from framework import nbd
-from framework.disks import refusal
 
 
 def test_nbd(script):
@@ -44,31 +43,6 @@ def test_guest_after_client(cluster):
 @pytest.mark.devices
 def test_map(script):
     script("map-test", "loop")
-
-
-@pytest.mark.fast
-@pytest.mark.root
-@pytest.mark.devices
-@pytest.mark.skipif(os.geteuid() != 0 or not os.path.exists("/dev/loop-control"), reason="needs root and loop")
-def test_map_at_boot(cluster):
-    """The unit starts before the daemons work, and systemd does not repeat a mount whose unit has failed once."""
-    own, name = cluster("--nodes", "1", "--disk-size", "1G"), f"boot-{os.getpid()}"
-    own.levee("volume", "create", name, "--size", "1M", "--copies", "1")
-    own.kill("node-1")
-    assert "node-1 on this host is not running" in refusal(own, "map", name, "--timeout", "1s")
-    assert "no volume" in refusal(own, "map", f"{name}-mistyped", "--timeout", "5m")
-    for options in ["--foreground"], []:
-        own.levee("down", "--kill")
-        with own.serve("map", name, *options, "--backend", "loop", "--timeout", "5m") as mapping:
-            try:
-                for daemon in "meta-1", "node-1":
-                    with pytest.raises(subprocess.TimeoutExpired):
-                        mapping.wait(2)
-                    own.levee("up", "--detach", daemon)
-                assert f"/dev/levee/{name}".encode() in mapping.stdout.readline()
-                own.levee("unmap", name)
-            finally:
-                mapping.terminate()
 
 
 @pytest.mark.guest

@@ -35,6 +35,8 @@ pub const DETACH_PATIENCE: Duration = Duration::from_secs(5);
 pub const HOLD_PATIENCE: Duration = Duration::from_secs(2);
 /// The same for a volume that may be about to fail over.
 pub const FAILOVER_PATIENCE: Duration = Duration::from_secs(6);
+/// How long a service of systemd waits for the cluster before it reports that it is ready. Its unit allows more.
+pub const BOOT_TIMEOUT: Duration = Duration::from_secs(300);
 /// How often an export that is stalled, or uses another host, asks where its volume is, and how long it waits to hear.
 pub const FOLLOW_LOOK: Duration = Duration::from_millis(250);
 pub const FOLLOW_PATIENCE: Duration = Duration::from_secs(2);

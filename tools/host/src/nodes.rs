@@ -38,8 +38,7 @@ impl Place {
     async fn obstacle(&self, meta: &MetaClient, volume: Option<&str>) -> Option<anyhow::Error> {
         let mut own = match meta.nodes().await {
             Ok(nodes) => nodes,
-            Err(error @ ClientError::Unreachable { .. }) => return Some(error.into()),
-            Err(error) => return error.is(ProblemKind::Unavailable).then(|| error.into()),
+            Err(error) => return is_outage(&error).then(|| error.into()),
         };
         if let Some(name) = volume
             && meta.volume(name).await.is_err_and(|error| error.is(ProblemKind::NotFound))
@@ -55,6 +54,11 @@ impl Place {
         let error = || anyhow!("the storage daemon of {name} on this host is not running: see `levee node list`");
         first_running(meta, own).await.is_none().then(error)
     }
+}
+
+/// Whether the meta servers are down, or have no leader.
+pub(crate) fn is_outage(error: &ClientError) -> bool {
+    matches!(error, ClientError::Unreachable { .. }) || error.is(ProblemKind::Unavailable)
 }
 
 /// A node of this machine.

@@ -1,5 +1,6 @@
 //! Waits until the gateway serves an attachment.
 
+use crate::nodes::is_outage;
 use crate::progress::{Progress, Update};
 use levee_api_client::{MetaClient, wait_for};
 use levee_proto::api::{Attachment, ServeState, VolumeInfo};
@@ -77,8 +78,16 @@ pub async fn wait_until(
         anyhow::bail!("volume '{name}' was detached at once by somebody else")
     };
     let mut reported = String::from("the gateway has not reported yet");
+    let mut outage = None;
     let served = wait_for(timeout, async || {
-        let now = meta.volume(name).await?;
+        outage = None;
+        let now = match meta.volume(name).await {
+            Err(error) if is_outage(&error) => {
+                outage = Some(error);
+                return Ok(None);
+            }
+            now => now?,
+        };
         let attachment = match now.attachment {
             Some(attachment) if attachment.attachment == asked.attachment => attachment,
             Some(other) => anyhow::bail!("volume '{name}' was attached to {} meanwhile", other.node_name),
@@ -95,9 +104,10 @@ pub async fn wait_until(
         })
     });
     let (seconds, node) = (timeout.as_secs_f64(), &asked.node_name);
-    match served.await? {
-        Some(served) => Ok(served),
-        None => anyhow::bail!(
+    match (served.await?, outage) {
+        (Some(served), _) => Ok(served),
+        (None, Some(outage)) => Err(outage.into()),
+        (None, None) => anyhow::bail!(
             "volume '{name}' is not served by {node} after {seconds} s: {reported}; {}",
             unserved.words(name)
         ),

@@ -1,5 +1,7 @@
 //! What all services need from their process.
 
+use crate::limits::BOOT_TIMEOUT;
+use crate::nodes::Place;
 use anyhow::{Context, Result};
 use levee_api_client::MetaClient;
 use levee_mount::Levee;
@@ -15,6 +17,17 @@ pub trait ClusterConfig: Send + Sync {
 
     /// How to run `levee` with the same selection.
     fn program(&self, node: Option<&str>) -> Result<Levee>;
+}
+
+/// Under systemd, waits for the meta servers and this host's storage daemon. Containers and guests are started as soon
+/// as the service is ready, and only once. After the timeout, those without a volume should start anyway.
+pub async fn wait_for_cluster(meta: &MetaClient, node: Option<&str>) {
+    let place = Place { node: node.map(String::from), timeout: BOOT_TIMEOUT };
+    if std::env::var_os("NOTIFY_SOCKET").is_some()
+        && let Err(error) = place.wait_until_up(meta, None).await
+    {
+        tracing::warn!("no longer waiting for the cluster: {error:#}");
+    }
 }
 
 /// Tells systemd that a service is ready, if this process is one.

@@ -8,7 +8,7 @@ use levee_host::hold::{Held, hold};
 use levee_host::limits::FOLLOW_PATIENCE;
 use levee_host::nodes::Place;
 use levee_host::progress::Progress;
-use levee_host::service::notify_ready;
+use levee_host::service::{notify_ready, wait_for_cluster};
 use levee_host::session::VolumeSession;
 use levee_host::signals::Signals;
 use levee_host::snapshot_mount::is_visible;
@@ -38,6 +38,7 @@ pub struct Options {
 
 /// `ready` gets the address.
 pub async fn serve(meta: MetaClient, mut args: Options, ready: impl FnOnce(&str) -> Result<()>) -> Result<()> {
+    wait_for_cluster(&meta, args.place.node.as_deref()).await;
     let mut signals = Signals::install()?;
     // A wrong token or name is told now, and not to the first client.
     meta.nodes().await?;

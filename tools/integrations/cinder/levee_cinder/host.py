@@ -18,12 +18,13 @@ import subprocess
 import sys
 import time
 
-from .api import LeveeError
+from .api import Client, LeveeError, attempts
 from .attachments import FAILED, MAPPED, REQUEST, STATUS, WORKING, node_of
 from .volumes import Volumes, is_standby, labels, resource, users
 
 WORKERS = 16
 API_SECONDS = 30
+BOOT_SECONDS = 300
 COMMAND_SECONDS = 180
 RETRY_SECONDS = 2
 # The death of a device's process changes nothing in the cluster, so all volumes are checked this often.
@@ -144,6 +145,21 @@ class Host:
         return json.loads(done.stdout)
 
 
+def wait_for_cluster(api: Client, host: str) -> None:
+    """Under systemd, waits for the meta servers and this host's storage daemon: Nova resumes its guests only once."""
+    if not os.environ.get("NOTIFY_SOCKET"):
+        return
+    for _ in attempts(BOOT_SECONDS):
+        try:
+            name = node_of(api, host)
+            if any(node["name"] == name and node["state"] == "up" for node in api.items("nodes")):
+                return
+        except LeveeError as error:
+            if error.kind != "unavailable":
+                raise
+    logging.warning("no longer waiting for the meta servers and the storage daemon")
+
+
 def notify_ready():
     """Lets systemd start the guests, whose devices are back."""
     address = os.environ.get("NOTIFY_SOCKET")
@@ -165,6 +181,7 @@ def main():
     try:
         urls, project = setting("LEVEE_CLUSTER").split(","), setting("LEVEE_PROJECT") or "openstack"
         volumes = Volumes(urls, setting("LEVEE_TOKEN_FILE"), setting("LEVEE_CA_FILE"), project, API_SECONDS)
+        wait_for_cluster(volumes.api, node)
         host = Host(volumes, node_of(volumes.api, node))
         # This fails early without the program.
         host.levee("mapped")

@@ -48,8 +48,6 @@ pub struct Driver {
 
 impl Driver {
     pub fn new(args: &Options, config: Box<dyn ClusterConfig>) -> Result<Driver> {
-        // This checks the token's file. The cluster may come up later.
-        config.connect()?;
         let dir = Path::new("/run/levee-docker").join(&args.name);
         create_private(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
         let levee = config.program(args.node.as_deref())?;

@@ -11,7 +11,7 @@ use axum::extract::{ConnectInfo, Path, State};
 use axum::serve::IncomingStream;
 use axum::{Json, Router};
 use driver::Driver;
-use levee_host::service::{ClusterConfig, notify_ready};
+use levee_host::service::{ClusterConfig, notify_ready, wait_for_cluster};
 use levee_host::signals::Signals;
 use levee_mount::create_private;
 use levee_proto::api::without_commands;
@@ -41,6 +41,8 @@ pub async fn serve(
     ready: impl FnOnce(&str) -> Result<()>,
 ) -> Result<()> {
     ensure!(nix::unistd::geteuid().is_root(), "only root can mount volumes for Docker: use sudo");
+    // This checks the token's file. The cluster may come up later.
+    let meta = config.connect()?;
     let (driver, mut signals) = (Arc::new(Driver::new(args, config)?), Signals::install()?);
     let socket = format!("{SOCKETS}/{}.sock", args.name);
     ensure!(UnixStream::connect(&socket).await.is_err(), "another plugin serves {socket}: stop it, or use --name");
@@ -49,11 +51,17 @@ pub async fn serve(
     let listener = create_private(SOCKETS.as_ref()).and_then(|()| UnixListener::bind(&socket));
     let listener = listener.with_context(|| format!("cannot listen on {socket}"))?;
     ready(&socket)?;
-    notify_ready()?;
     tokio::spawn(sweep(driver.clone()));
     let routes = Router::new().route("/{call}", axum::routing::post(answer)).with_state(driver);
     let server = axum::serve(listener, routes.into_make_service_with_connect_info::<Peer>());
-    server.with_graceful_shutdown(async move { signals.next().await }).await?;
+    let notify = async {
+        wait_for_cluster(&meta, args.node.as_deref()).await;
+        notify_ready()
+    };
+    tokio::select! {
+        served = server.with_graceful_shutdown(async move { signals.next().await }) => served?,
+        Err(error) = notify => return Err(error),
+    }
     std::fs::remove_file(&socket).with_context(|| format!("cannot remove {socket}"))
 }
 

@@ -101,7 +101,12 @@ async fn start_process(
     is_continued: bool,
     start: impl FnOnce(File) -> io::Result<Child>,
 ) -> Result<Mapping> {
-    let log = File::create(record::file(name, "log")).context("cannot create a log file")?;
+    // Another command may have started a process a moment ago, which then shares this log.
+    let log = File::options().append(true).create(true).open(record::file(name, "log"));
+    let log = log.context("cannot create a log file")?;
+    if record::process(name).is_none() {
+        log.set_len(0).context("cannot empty the log file")?;
+    }
     let mut child = start(log).context("cannot start a process")?;
     let mapping = wait_for(args.place.timeout.saturating_add(MAP_TIME), async || {
         let is_awaited = |pid: i32| is_continued || pid == child.id().cast_signed();
@@ -110,7 +115,11 @@ async fn start_process(
         }
         // A standby may have come first.
         if let Some(status) = child.try_wait()?.filter(|_| !is_continued || record::process(name).is_none()) {
-            bail!(take_complaint(name, 0).unwrap_or_else(|| format!("the process for '{name}' ended with {status}")));
+            let complaint = last_logged(name, 0);
+            if record::process(name).is_none() {
+                remove_log(name);
+            }
+            bail!(complaint.unwrap_or_else(|| format!("the process for '{name}' ended with {status}")));
         }
         Ok(None)
     });
@@ -178,8 +187,8 @@ pub async fn unmap(volume: &str, force: bool, config: &dyn ClusterConfig) -> Res
     let logged = record::file(name, "log").metadata().map_or(0, |log| log.len());
     let lost = is_waiting(name)?.then(|| "it had no process: writes that were only in the page cache are lost".into());
     let mut claim = stop_and_claim(name, Signal::SIGTERM).await?;
-    let complaint = take_complaint(name, logged);
-    let complaint = lost.or(complaint);
+    let complaint = lost.or(last_logged(name, logged));
+    remove_log(name);
     let released = release_recorded(name, claim.record.as_ref(), volume, config).await;
     claim.clear().and(released)?;
     match complaint {
@@ -217,11 +226,14 @@ fn is_running(pid: i32) -> bool {
     fs::read_link(format!("/proc/{pid}/exe")).is_ok()
 }
 
-/// Deletes the log of a process that has ended, and returns its last line after the first `skip` bytes.
-fn take_complaint(name: &str, skip: u64) -> Option<String> {
-    let path = record::file(name, "log");
-    let mut file = File::open(&path).ok()?;
-    let _ = fs::remove_file(path);
+fn remove_log(name: &str) {
+    // A process in the foreground has none.
+    let _ = fs::remove_file(record::file(name, "log"));
+}
+
+/// The last message of the log after its first `skip` bytes.
+fn last_logged(name: &str, skip: u64) -> Option<String> {
+    let mut file = File::open(record::file(name, "log")).ok()?;
     let start = skip.max(file.metadata().ok()?.len().saturating_sub(levee_file::MAX_TEXT));
     file.seek(SeekFrom::Start(start)).ok()?;
     Some(log::message_of(levee_file::text_from(file).ok()?.lines().last()?).into())
