@@ -31,6 +31,11 @@ def accelerator():
     return (TARGET / "guest/accel").read_text().strip()
 
 
+def assert_no_errors(log):
+    errors = [line for line in log.splitlines() if re.search(KERNEL_ERRORS, line) and not PARTITION_SCAN.search(line)]
+    assert not errors, "\n".join(errors)
+
+
 class Machine:
     def __init__(self, directory):
         """The guest sees `self.share` as /share, and has an empty disk /dev/disk/by-id/virtio-data."""
@@ -82,16 +87,22 @@ class Machine:
         self.start(commands)
         return self.finish()
 
+    def kernel_log(self):
+        """What the last boot has written to /dev/ttyS0."""
+        return (self.directory / "kernel.log").read_text(errors="replace")
+
     def assert_no_kernel_errors(self):
-        lines = self.run(f"dmesg >/run/dmesg; grep -E '{KERNEL_ERRORS}' /run/dmesg || true").splitlines()
-        errors = [line for line in lines if not PARTITION_SCAN.search(line)]
-        assert not errors, "\n".join(errors)
+        assert_no_errors(self.run(f"dmesg >/run/dmesg; grep -E '{KERNEL_ERRORS}' /run/dmesg || true"))
 
     def shut_down(self):
         self.assert_no_kernel_errors()
         self.console.start("systemctl reboot")
         self.console.process.wait(TIMEOUT_S)
         self.running.close()
+        # A panic also ends QEMU.
+        log = self.kernel_log()
+        assert "reboot: Restarting system" in log, log[-6000:]
+        assert_no_errors(log)
 
     def cut_power(self):
         """The guest's memory is lost, but not the writes that have reached its disks."""
@@ -103,7 +114,7 @@ class Machine:
         if self.console and self.console.process.poll() is None and not self.console.pending:
             print(self.console.attempt("journalctl --boot --lines 150 --no-hostname; systemctl --failed")[1])
         elif self.console:
-            print((self.directory / "kernel.log").read_text(errors="replace")[-6000:])
+            print(self.kernel_log()[-6000:])
 
 
 def package(directory, release=None):

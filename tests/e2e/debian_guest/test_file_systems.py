@@ -1,7 +1,7 @@
 """ext4, XFS and Btrfs on encrypted clones, while snapshots come and go and daemons are killed."""
 
 import itertools
-import os
+import time
 
 import pytest
 from debian_guest.machine import SCRIPTS
@@ -13,6 +13,7 @@ pytestmark = [pytest.mark.root, pytest.mark.guest, pytest.mark.slow]
 KINDS = ("ext4", "xfs", "btrfs")
 DAEMONS = ("node-1", "node-2", "meta-1", "node-3")
 KEPT_SNAPSHOTS = 3
+STRESS_TIMEOUT_S = 1800
 
 
 def boot(machine, own, role):
@@ -22,13 +23,14 @@ def boot(machine, own, role):
 
 
 def for_all(function):
-    return f". {SCRIPTS}/file_systems.sh && SECONDS_EACH={os.environ.get('SECONDS_EACH', '3')} && for_all {function}"
+    return f". {SCRIPTS}/file_systems.sh && for_all {function}"
 
 
 def disturb(machine, own):
     """Returns the number of the last snapshot that was taken while the guest's command ran."""
-    volumes = [f"clone-{kind}" for kind in KINDS]
+    volumes, deadline = [f"clone-{kind}" for kind in KINDS], time.monotonic() + STRESS_TIMEOUT_S
     for number, daemon in enumerate(itertools.cycle(DAEMONS)):
+        assert time.monotonic() < deadline, "the guest has stalled"
         for volume in volumes:
             own.levee("snapshot", "create", f"{volume}@s{number}")
             if number >= KEPT_SNAPSHOTS:

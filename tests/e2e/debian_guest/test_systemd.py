@@ -1,4 +1,4 @@
-"""The package's units under a real systemd, through an upgrade, a reboot and a power cut."""
+"""The package's units under a real systemd, through an upgrade, a reboot, a power cut and its removal."""
 
 import re
 
@@ -10,8 +10,6 @@ from framework.wait import wait_until
 pytestmark = [pytest.mark.root, pytest.mark.guest, pytest.mark.slow]
 
 LEDGER = f"python3 {SCRIPTS}/ledger.py"
-# The blocks that ledger.py writes in turn.
-SLOTS = 64
 INITIATOR = "iqn.2026-01.com.example:guest"
 # A file on a mapped volume, and a volume behind the iSCSI target.
 LOADS = {"data": "/srv/data/ledger", "lun": "/dev/disk/by-path/ip-127.0.0.1:3260-*-lun-0"}
@@ -52,22 +50,16 @@ def log_in_at_boot(machine):
 
 
 def start_loads(machine):
+    order = "--property RequiresMountsFor=/srv/data --property After=open-iscsi.service"
     for name, path in LOADS.items():
-        machine.run(f"systemd-run --unit load-{name} {LEDGER} write {path} /run/{name}.count")
+        machine.run(f"systemd-run --unit load-{name} {order} {LEDGER} write {path} /run/{name}.count")
 
 
 def progress(machine):
     """Waits until each load has replaced all its blocks once more, and returns their counts of acknowledged writes."""
-    counts = machine.run(f"""
-        count() {{ cat /run/$name.count 2>/dev/null || echo 0; }}
-        for name in {" ".join(LOADS)}; do
-            enough=$(($(count) + {SLOTS}))
-            while systemctl --quiet is-active load-$name && [ $(count) -lt $enough ]; do sleep 0.5; done
-            systemctl --quiet is-active load-$name
-        done
-        for name in {" ".join(LOADS)}; do count && echo; done
-    """)
-    return dict(zip(LOADS, counts.split(), strict=True))
+    for name in LOADS:
+        machine.run(f"{LEDGER} advance /run/{name}.count $(systemctl show --value --property MainPID load-{name})")
+    return {name: machine.run(f"cat /run/{name}.count") for name in LOADS}
 
 
 def upgrade(machine, deb):
@@ -81,11 +73,56 @@ def upgrade(machine, deb):
 
 def assert_all_is_back(machine, counts):
     # A timer may start its job before the meta server works. The next run has to succeed.
-    units = " ".join(UNITS - STARTED_BY_TIMERS)
-    states = f"systemctl is-system-running --wait || true; systemctl is-active {units} srv-data.mount || true"
+    states = f"""
+        for job in {" ".join(STARTED_BY_TIMERS)}; do
+            ! systemctl --quiet is-failed $job || systemctl start $job || true
+        done
+        systemctl is-system-running --wait || true
+        systemctl is-active {" ".join(UNITS - STARTED_BY_TIMERS)} srv-data.mount || true
+    """
     wait_until("all units", lambda: set(machine.run(states).split()) == {"running", "active"}, 300, 5)
     for name, path in LOADS.items():
         machine.run(f"{LEDGER} check {path} {counts[name]} && echo {counts[name]} >/run/{name}.count")
+
+
+def reboot(machine):
+    start_loads(machine)
+    counts = progress(machine)
+    machine.shut_down()
+    machine.boot()
+    assert_all_is_back(machine, counts)
+    assert "recovery complete" not in machine.run("dmesg | grep EXT4-fs"), "the volume was not unmounted cleanly"
+    shutdown = machine.run("journalctl --boot=-1 --output=cat _PID=1")
+    assert not re.findall(r".*(?:timed out|Failed unmounting).*", shutdown)
+
+
+def cut_power(machine):
+    start_loads(machine)
+    machine.assert_no_kernel_errors()
+    # The configuration has to be on the disk. The loads write directly.
+    machine.run("sync --file-system /")
+    progress(machine)
+    # The last writes are most at risk, so the guest reports its counts to the end.
+    report = " ".join(f"$(</run/{name}.count)" for name in LOADS)
+    machine.start(f'while true; do echo "acknowledged {report};"; done >/dev/ttyS0')
+
+    def reports():
+        return re.findall(r"acknowledged ([\d ]+);", machine.kernel_log())
+
+    wait_until("the guest's counts", lambda: len(set(reports())) > 10)
+    machine.cut_power()
+    counts = dict(zip(LOADS, reports()[-1].split(), strict=True))
+    machine.boot()
+    assert_all_is_back(machine, counts)
+    start_loads(machine)
+    print(f"acknowledged writes before the power cut: {counts}; after it: {progress(machine)}")
+    machine.run("levee volume verify data && levee volume verify lun")
+
+
+def remove_package(machine):
+    """No mount may be left on a device that nothing serves."""
+    machine.run("systemctl stop 'load-*' && iscsiadm -m node --logout && dpkg --remove levee")
+    assert machine.run("pgrep --list-full '^levee' || true; findmnt /srv/data || true") == ""
 
 
 def test_systemd(machine):
@@ -99,26 +136,12 @@ def test_systemd(machine):
     upgrade(machine, new)
     print("upgraded under load")
 
-    counts = progress(machine)
     machine.run("systemctl stop 'load-*'")
     machine.run(f". {SCRIPTS}/units.sh")
     ran = re.findall(r"^(?:Started|Finished) (\S+)", machine.run("journalctl --boot --output=cat _PID=1"), re.MULTILINE)
     assert not UNITS - set(ran)
-    machine.shut_down()
-    machine.boot()
-    assert_all_is_back(machine, counts)
-    assert "recovery complete" not in machine.run("dmesg | grep EXT4-fs"), "the volume was not unmounted cleanly"
+    reboot(machine)
     print("rebooted")
-
-    start_loads(machine)
-    machine.assert_no_kernel_errors()
-    # The configuration has to be on the disk. The loads write directly.
-    machine.run("sync --file-system /")
-    counts = progress(machine)
-    machine.cut_power()
-    machine.boot()
-    assert_all_is_back(machine, counts)
-    start_loads(machine)
-    print(f"acknowledged writes before the power cut: {counts}; after it: {progress(machine)}")
-    machine.run("levee volume verify data && levee volume verify lun")
+    cut_power(machine)
+    remove_package(machine)
     machine.assert_no_kernel_errors()

@@ -1,5 +1,6 @@
 """Takes instances through their lives. nova-test has started OpenStack and the cluster; guest.sh checks the data."""
 
+import itertools
 import os
 import re
 import subprocess
@@ -49,7 +50,11 @@ class Instance:
         console = nova.get_server_console_output(self.server)["output"]
         assert "has failed" not in console, console
         found = re.findall(r"@([-\w]{36})(.*);", console)
-        return [(boot, {disk: int(count) for disk, count in re.findall(r"(\w+)=(\d+)", rest)}) for boot, rest in found]
+        rounds = [(boot, {disk: int(n) for disk, n in re.findall(r"(\w+)=(\d+)", rest)}) for boot, rest in found]
+        # The guest reads each count from its disk, so only the previous round can tell that writes were lost.
+        for (_, before), (_, after) in itertools.pairwise(rounds):
+            assert all(after[disk] > before[disk] for disk in before.keys() & after.keys()), console
+        return rounds
 
     def has_verified(self, *disks):
         """Waits for a round that begins after this call, and returns its counts."""

@@ -7,8 +7,7 @@ import sys
 from contextlib import contextmanager
 from pathlib import Path
 
-from ledger import SLOTS
-from plugin import CGROUP, Plugin, Use, block, mounted, retried, until
+from plugin import CGROUP, Plugin, Use, block, mounted, retried
 
 MIB = 1 << 20
 LEDGER = [sys.executable, Path(__file__).with_name("ledger.py")]
@@ -22,18 +21,13 @@ class Load:
     def __init__(self, path, name):
         self.path, self.progress = path, Path(f"/run/{name}.count")
 
-    def count(self):
-        return int(self.progress.read_text()) if self.progress.exists() else 0
-
     @contextmanager
     def running(self):
         """Yields a function that waits until every block was replaced once more."""
         with subprocess.Popen([*LEDGER, "write", self.path, self.progress]) as writer:
 
             def advance():
-                enough = self.count() + SLOTS
-                until(lambda: writer.poll() is not None or self.count() >= enough)
-                assert writer.poll() is None, "the load has failed"
+                output(*LEDGER, "advance", self.progress, str(writer.pid))
 
             try:
                 advance()
@@ -42,7 +36,7 @@ class Load:
                 writer.kill()
 
     def check(self, path=None):
-        output(*LEDGER, "check", path or self.path, str(self.count()))
+        output(*LEDGER, "check", path or self.path, self.progress.read_text())
 
 
 def create(driver, name, capability, size=64 * MIB, **fields):

@@ -44,18 +44,21 @@ stress() {
     enter "$1"
     fio --ioengine=libaio --iodepth=16 --rw=randwrite --size=16M --verify=crc32c --verify_fatal=1 --verify_state_save=0 \
         --loops=2 --name=direct --direct=1 --bsrange=4k-128k --name=buffered --bs_unaligned --bsrange=1k-64k --fsync=32
-    sha256sum direct.* buffered.* >sums.new
-    stress-ng --sequential 1 --with $STRESSORS --timeout "$SECONDS_EACH" --verify --temp-path . "${sizes[@]}" \
-        --seek-size=32M --dir-dirs=256 --dentries=256 --metrics-brief
-    # Only now, because a snapshot may have the list without the data.
-    sync
-    cat sums.new >>sums
+    sha256sum direct.* buffered.* | cat sums - >sums.new
+    # No snapshot may have the new list without the data.
+    sync --file-system .
+    mv sums.new sums
+    sync --file-system .
+    stress-ng --sequential 1 --with $STRESSORS --timeout 3 --verify --temp-path . "${sizes[@]}" \
+        --seek-size=32M --dir-dirs=256 --dentries=256 --metrics-brief 2>&1 | tee "/run/$1.stress"
+    grep ' skipped: 0' "/run/$1.stress"
     leave "$1"
 }
 
 # Mounting replays the journal, which a snapshot needs, and leaves nothing in the page cache.
 judge() {
     enter "$1"
+    grep buffered sums
     sha256sum --check --quiet sums
     [ "$1" != btrfs ] || btrfs scrub start -B . | grep 'no errors found'
     leave "$1"

@@ -1,4 +1,5 @@
-# Runs in the guest: sets up the other units as their pages say, and has each do its work once.
+# Runs in the guest: sets up the other units as their pages say, and starts each. Those for backups, Docker and
+# Proxmox VE also do their work once.
 
 token() { levee token create "$1" --role "$2" --expires 365d | install -D -m 0600 -o "$3" /dev/stdin "$4"; }
 CLUSTER=LEVEE_CLUSTER=https://127.0.0.1:7400
