@@ -68,10 +68,11 @@ impl Ledger {
     pub fn enter(&mut self, request: &Answered, trace: &Trace) -> Duration {
         let parts = parts(request, trace);
         self.sums[usize::from(request.is_write)].add(&parts);
-        if parts.total_ns() > self.bar {
+        let total_ns = parts.total_ns();
+        if total_ns > self.bar {
             self.keep(request, trace, parts);
         }
-        Duration::from_nanos(parts.total_ns())
+        Duration::from_nanos(total_ns)
     }
 
     #[cold]

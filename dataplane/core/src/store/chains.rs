@@ -179,8 +179,8 @@ impl Chains {
         self.account(block, old, new, ledger);
     }
 
-    /// Makes a change to a page, and keeps all counts right but those of its entries.
-    #[cold]
+    /// Makes a change to a page, and keeps all counts right but those of its entries. Most scattered writes come here.
+    #[inline]
     fn change<T>(&mut self, number: usize, change: impl FnOnce(&mut Page) -> T) -> T {
         if self.pages.len() <= number {
             self.pages.resize_with(if number == 0 { 1 } else { PAGES }, Page::default);
@@ -423,6 +423,7 @@ fn entries(first: u32, page: &Page) -> Vec<(u32, Slot)> {
 }
 
 /// What a page counts, but for its entries, which are counted one by one.
+#[inline(always)]
 fn counts(page: &Page) -> Counts {
     let uncounted = page.image().filter(|image| !image.counted).map_or(0, |image| image.summary.data_entries);
     Counts {

@@ -26,6 +26,7 @@ pub struct Counts {
 }
 
 impl AddAssign for Counts {
+    #[inline]
     fn add_assign(&mut self, other: Counts) {
         self.entries += other.entries;
         self.data_entries += other.data_entries;
@@ -40,6 +41,7 @@ impl AddAssign for Counts {
 }
 
 impl SubAssign for Counts {
+    #[inline]
     fn sub_assign(&mut self, other: Counts) {
         self.entries -= other.entries;
         self.data_entries -= other.data_entries;

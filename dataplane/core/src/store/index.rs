@@ -55,6 +55,7 @@ impl Index {
         self.fences.iter().map(|(v, f)| (*v, *f))
     }
 
+    #[inline]
     pub fn get(&self, chunk: ChunkId) -> Option<&Replica> {
         self.replicas.get(&chunk).inspect(|replica| levee_buffer::prefetch(*replica))
     }

@@ -94,6 +94,7 @@ impl Page {
     }
 
     /// Bytes that its entries take in memory.
+    #[inline]
     pub fn memory(&self) -> usize {
         match self {
             Page::Empty => 0,
@@ -108,6 +109,7 @@ impl Page {
     }
 
     /// Where the log has its entries, apart from the changes, if it has.
+    #[inline]
     pub fn image(&self) -> Option<&Image> {
         self.settled()?.image.as_ref()
     }

@@ -26,6 +26,7 @@ pub struct PageSets {
 }
 
 impl PageSets {
+    #[inline]
     pub fn update(&mut self, number: usize, page: &Page) {
         self.open.set(number, page.is_open());
         self.unstored.set(number, page.settled().is_some_and(SettledPage::is_unstored));

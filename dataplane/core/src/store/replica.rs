@@ -76,6 +76,7 @@ impl Replica {
         }
     }
 
+    #[inline]
     pub fn meta(&self) -> ReplicaMeta {
         ReplicaMeta {
             volume: self.volume,

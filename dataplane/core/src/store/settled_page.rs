@@ -57,10 +57,12 @@ impl SettledPage {
         self.packed.iter().for_each(Packed::prefetch);
     }
 
+    #[inline]
     fn find_change(&self, block: u32, version: Version) -> Option<usize> {
         self.changes.iter().position(|(at, slot)| *at == block && slot.version == version)
     }
 
+    #[inline]
     pub fn get(&self, block: u32, version: Version) -> Slot {
         self.find_change(block, version).map_or_else(|| self.packed().get(block, version), |at| self.changes[at].1)
     }
@@ -108,6 +110,7 @@ impl SettledPage {
     }
 
     /// Bytes that its entries take in memory.
+    #[inline]
     pub fn memory(&self) -> usize {
         self.packed.as_ref().map_or(0, Packed::memory) + self.change_memory()
     }
@@ -161,6 +164,7 @@ impl SettledPage {
     }
 
     /// Whether the log does not have it, but may.
+    #[inline]
     pub fn is_unstored(&self) -> bool {
         self.image.is_none() && self.packed().bytes().len() <= MAX_IMAGE
     }

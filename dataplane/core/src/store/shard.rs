@@ -273,43 +273,20 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         if crcs.len() != blocks || data.len() != blocks * BLOCK {
             return Ticket::refused(StoreError::Invalid("length of a write"));
         }
-        if let Some(first) = self.repeated(Write { chunk, version, seq, block, count }) {
+        let s = self.0.state.borrow();
+        let Some(r) = s.index.get(chunk) else { return Ticket::refused(StoreError::UnknownReplica(chunk)) };
+        if let Some(first) = repeated(&s, r, Write { chunk, version, seq, block, count }) {
             crate::reached!("repeated write joined the first");
             return first;
         }
-        let growth = match self.admit(chunk, blocks as u32, |s| s.index.growth(chunk, version, block, count)) {
+        let growth = match check_room(&s, r, blocks as u32, |s| s.index.growth(chunk, version, block, count)) {
             Ok(growth) => growth,
             Err(e) => return Ticket::refused(e),
         };
-        self.note_taken(chunk, seq);
+        r.taken.set(r.taken.get().max(seq));
+        drop(s);
         let record = Record::Write { chunk, kind, version, seq, block, count, crcs };
         self.enqueue([Item { record, data, growth, last: true }])
-    }
-
-    /// If a write was made before: a ticket that completes when it is durable.
-    fn repeated(&self, write: Write) -> Option<Ticket> {
-        let s = self.0.state.borrow();
-        let r = s.index.get(write.chunk)?;
-        if write.seq > r.taken.get() {
-            return None;
-        }
-        match s.foreground.tickets().earlier(write) {
-            Earlier::UnderWay(ticket) => Some(ticket),
-            Earlier::MayBeUndone => None,
-            Earlier::NotUnderWay => {
-                let mut blocks = write.block..write.block + write.count;
-                if r.chains.are_stored(blocks.clone()) {
-                    return None;
-                }
-                blocks.all(|b| r.chains.get(b, write.version).seq() >= write.seq).then(Ticket::done)
-            }
-        }
-    }
-
-    fn note_taken(&self, chunk: ChunkId, seq: Seq) {
-        if let Some(r) = self.0.state.borrow().index.get(chunk) {
-            r.taken.set(r.taken.get().max(seq));
-        }
     }
 
     /// Brings entries to the given states, as epoch `epoch` reconciled them: those of older epochs are replaced, those
@@ -445,16 +422,10 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         &self.0
     }
 
-    /// Checks that there is a replica, and room for a request that adds at most `most` blocks. Only a shard that is
-    /// nearly full computes the exact `growth`. Returns the blocks to reserve.
+    /// Checks that there is a replica, and [room](check_room) in it.
     fn admit(&self, chunk: ChunkId, most: u32, growth: impl FnOnce(&State) -> u32) -> Result<u32, StoreError> {
         let s = self.0.state.borrow();
-        let config = s.index.get(chunk).ok_or(StoreError::UnknownReplica(chunk))?.config;
-        if most == 0 || s.has_room_for(most + AMPLE_BLOCKS, false) {
-            return Ok(most);
-        }
-        let growth = growth(&s);
-        if s.has_room_for(growth, FragmentRole::of(config).is_some()) { Ok(growth) } else { Err(StoreError::Full) }
+        check_room(&s, s.index.get(chunk).ok_or(StoreError::UnknownReplica(chunk))?, most, growth)
     }
 
     fn enqueue_one(&self, record: Record) -> Ticket {
@@ -474,6 +445,35 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         };
         self.0.work.notify();
         ticket
+    }
+}
+
+/// Checks that there is room for a request that adds at most `most` blocks. Only a shard that is nearly full computes
+/// the exact `growth`. Returns the blocks to reserve.
+fn check_room(s: &State, r: &Replica, most: u32, growth: impl FnOnce(&State) -> u32) -> Result<u32, StoreError> {
+    if most == 0 || s.has_room_for(most + AMPLE_BLOCKS, false) {
+        return Ok(most);
+    }
+    let growth = growth(s);
+    if s.has_room_for(growth, FragmentRole::of(r.config).is_some()) { Ok(growth) } else { Err(StoreError::Full) }
+}
+
+/// If a write was made before: a ticket that completes when it is durable.
+#[inline]
+fn repeated(s: &State, r: &Replica, write: Write) -> Option<Ticket> {
+    if write.seq > r.taken.get() {
+        return None;
+    }
+    match s.foreground.tickets().earlier(write) {
+        Earlier::UnderWay(ticket) => Some(ticket),
+        Earlier::MayBeUndone => None,
+        Earlier::NotUnderWay => {
+            let mut blocks = write.block..write.block + write.count;
+            if r.chains.are_stored(blocks.clone()) {
+                return None;
+            }
+            blocks.all(|b| r.chains.get(b, write.version).seq() >= write.seq).then(Ticket::done)
+        }
     }
 }
 

@@ -266,7 +266,10 @@ impl Chunk {
 
     /// The members of a new chunk whose replicas do not exist yet.
     pub fn uncreated(&self) -> Slots {
-        self.state.borrow().present().filter(|(_, m)| self.is_new && !m.made).map(|(slot, _)| slot).collect()
+        if !self.is_new {
+            return Slots::default();
+        }
+        self.state.borrow().present().filter(|(_, m)| !m.made).map(|(slot, _)| slot).collect()
     }
 
     /// Number of members that are up to date.
