@@ -140,6 +140,8 @@ fn pages_that_are_read_often_stay_in_a_full_index() {
     w.disk.become_device();
     let mut guest = Guest::new(&w, 120_000);
     guest.overwrite(10_000, false);
+    // Pages that the log does not have yet cannot be evicted, and could take all of so small an index.
+    assert_eq!(w.rt.block_on(guest.shard.checkpoint()), Ok(()));
     let mut disk_reads = |blocks: u64| {
         let before = w.disk.reads();
         for _ in 0..5_000 {
