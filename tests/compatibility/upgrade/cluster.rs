@@ -36,7 +36,8 @@ impl Cluster {
         let layout = Ran::of(Command::new("tar").arg("-xOJf").arg(archive).arg("cluster/cluster.json")).expect(0);
         let base_port = u16::try_from(layout.json()["base_port"].as_u64().unwrap()).unwrap();
         let cluster = Cluster {
-            root: Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("u{base_port}")),
+            // The directory may be a link to a path that is short enough for sockets.
+            root: Path::new(env!("CARGO_TARGET_TMPDIR")).canonicalize().unwrap().join(format!("u{base_port}")),
             name: "cluster",
             base_port,
             lock: Some(lock(base_port + LOCK_PORT_OFFSET)),

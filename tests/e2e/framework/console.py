@@ -3,8 +3,8 @@
 import re
 import time
 
-# Of one command.
-TIMEOUT_S = 600
+# Of one command, in an emulated guest that shares its processor with other tests.
+TIMEOUT_S = 1800
 STATUS = re.compile(r"^@status (\d+)\n", re.MULTILINE)
 
 
