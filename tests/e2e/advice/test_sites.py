@@ -1,7 +1,9 @@
 """Advice about replication groups. Each group has one volume with the same name."""
 
 import pytest
+from framework.advice import paste
 from framework.sites import joined
+from framework.wait import wait_until
 
 
 @pytest.fixture
@@ -44,9 +46,10 @@ def test_advice_differing_standby(sites):
     b.follow("does not replicate volume db", "replication adopt", edit=lambda command: f"{command} --yes")
     a.levee("replication sync first", "replication verify first")
 
-    # Only the replicator should use this socket.
+    # Only the replicator should use this socket. It refuses others during each cycle.
     socket = f"run/_{b.levee('volume show db')['id']}.sock"
-    b.shell(f"levee-bench --socket {socket} --rw randwrite --time 1")
+    overwrite = f"levee-bench --socket {socket} --rw randwrite --time 1"
+    wait_until("the socket to be free", lambda: paste(overwrite, b.directory).returncode == 0)
     assert a.attempt("replication verify first").returncode == 1
     a.follow("has a standby of volume db that differs", "replication resync")
     a.levee("replication sync first", "replication verify first", "replication demote first")

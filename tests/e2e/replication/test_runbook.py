@@ -129,6 +129,18 @@ def lose_and_regain_a_site(runbook, a, b):
     return newer
 
 
+def start_from_a_copy(runbook, a, b):
+    """The standby keeps an outdated copy of a volume that has left the group."""
+    a.levee("replication", "remove", "db", "db-data")
+    a.levee("replication", "sync", "db")
+    write(a)
+    a.levee("replication", "add", "db", "db-data")
+    verify(b, "levee doctor", "replication adopt db db-data")
+    runbook.follow("Verify, and start from a copy", a, b)
+    a.levee("replication", "sync", "db")
+    a.levee("replication", "verify", "db")
+
+
 @pytest.mark.slow
 def test_runbook(cluster, reserve_ports, monkeypatch):
     monkeypatch.syspath_prepend(ROOT / "tests/e2e/manual/guide.d")
@@ -157,6 +169,7 @@ def test_runbook(cluster, reserve_ports, monkeypatch):
         a.levee("replication", "sync", "db")
         check_content(b, contents, "-drill")
         runbook.follow("End the drill", a, b)
+        start_from_a_copy(runbook, a, b)
         runbook.check_all_followed()
 
         for site, role in (b, "primary"), (a, "standby"):
