@@ -69,7 +69,9 @@ class Machine:
             options += ["-device", f"vhost-user-blk-pci,chardev={name},num-queues=2"]
         log.write_text("")
         pipe = self.running.enter_context(fifo.open("r+b", buffering=0))
-        process = self.running.enter_context(started(["qemu-system-x86_64", *options, "-append", KERNEL_ARGS]))
+        # With only an equal share beside other tests, systemd and the daemons in an emulated guest time out.
+        command = ["nice", "-n", "-8", "qemu-system-x86_64", *options, "-append", KERNEL_ARGS]
+        process = self.running.enter_context(started(command))
         self.console = Console(process, pipe, log)
         self.console.finish()
 
