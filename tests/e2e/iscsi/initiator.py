@@ -21,15 +21,16 @@ class LoginRefused(Exception):
 class Session:
     """Logs in with the document of `levee volume allow`, and follows redirects. `portal` is where it has ended up."""
 
-    def __init__(self, login, portal):
+    def __init__(self, login, portal, login_timeout_s=TIMEOUT_S):
         self.responses, self.tag, self.number = {}, 0, 0
         while portal:
             self.portal = portal
             host, port = portal.split(":")
-            self.socket = socket.create_connection((host, int(port)), TIMEOUT_S)
+            self.socket = socket.create_connection((host, int(port)), login_timeout_s)
             self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             self.input = self.socket.makefile("rb")
             portal = self.log_in(login)
+        self.socket.settimeout(TIMEOUT_S)
         self.call(bytes(6))
 
     def close(self):

@@ -43,14 +43,14 @@ CLAIM_TIME_S = 10
 
 
 def connect(login, target):
-    """As initiators do, it tries again while the target is unavailable."""
+    """As initiators do, it tries again while the target is unavailable, or redirects to one that hangs."""
 
     def attempt():
         try:
-            return Session(login, target.portal)
+            return Session(login, target.portal, login_timeout_s=15)
         except LoginRefused as refusal:
             assert refusal.status == UNAVAILABLE
-        except ConnectionError:
+        except (ConnectionError, TimeoutError):
             return None
 
     return wait_until("a login", attempt)
