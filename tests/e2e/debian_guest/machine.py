@@ -21,8 +21,8 @@ KERNEL_ARGS = (
 )
 # What the kernel says about a failed request, a damaged file system or a bug.
 KERNEL_ERRORS = "error, dev |Buffer I/O error|EXT4-fs error|XFS .*([Cc]orrupt|[Ss]hut)|BTRFS.* (error|warning)|BUG:"
-# Linux looks for partitions on an NBD device that is being disconnected.
-PARTITION_SCAN = re.compile(r"dev nbd\d+, (sector 0 op 0x0:\(READ\)|logical block 0, async page read)")
+# Linux and udev look for partitions on a device that is being removed.
+PARTITION_SCAN = re.compile(r"dev (nbd|ublkb)\d+, (sector 0 op 0x0:\(READ\)|logical block 0, async page read)")
 
 
 def accelerator():
@@ -103,7 +103,7 @@ class Machine:
         self.running.close()
         # A panic also ends QEMU.
         log = self.kernel_log()
-        assert "reboot: Restarting system" in log, log[-6000:]
+        assert "reboot: Restarting system" in log and "Waiting for process" not in log, log[-6000:]
         assert_no_errors(log)
 
     def cut_power(self):

@@ -44,7 +44,7 @@ def log_in_at_boot(machine):
         node -o update -n node.session.auth.authmethod -v CHAP -n node.session.auth.username -v guest \\
             -n node.session.auth.password -v "$(jq -r .secret /run/allowed)" -n node.startup -v automatic
         systemctl enable --now iscsid
-        node --login
+        systemctl restart open-iscsi
         udevadm settle
     """)
 
