@@ -9,7 +9,8 @@ use std::path::PathBuf;
 Reads the guest's XML from standard input. Needs a token of the role operator.
 
 Example:
-  levee libvirt-hook --token-file /etc/levee/libvirt.token -- \"$@\"    in /etc/libvirt/hooks/qemu.d/levee")]
+  levee libvirt-hook --token-file /etc/levee/libvirt.token --timeout 5m -- \"$@\"
+      in /etc/libvirt/hooks/qemu.d/levee")]
 pub struct LibvirtHook {
     /// Name of the guest
     pub guest: String,
