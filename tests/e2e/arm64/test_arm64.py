@@ -9,9 +9,8 @@ from pathlib import Path
 
 import pytest
 from framework.commands import succeed
-from framework.console import Console
+from framework.console import qemu_console
 from framework.paths import ROOT, TARGET
-from framework.scripts import started
 
 pytestmark = [pytest.mark.root, pytest.mark.guest, pytest.mark.slow, pytest.mark.timeout(3 * 3600)]
 
@@ -53,18 +52,14 @@ def guest():
     with tempfile.TemporaryDirectory(prefix="e2e-", dir=TARGET) as name:
         directory = Path(name)
         make_initrd(directory)
-        fifo, log = directory / "console.in", directory / "console.out"
-        os.mkfifo(fifo)
-        log.touch()
         # The guest's clock counts its instructions, so that its daemons do not time out on a busy host.
         command = f"""
             qemu-system-aarch64 -machine virt -cpu neoverse-n1 -smp 2 -m 8G -icount shift=0,sleep=off
             -nodefaults -display none -no-reboot
-            -chardev pipe,id=console,path={directory}/console -serial chardev:console
             -kernel {BUILT}/vmlinuz -initrd {directory}/initrd -append
         """.split()
-        with fifo.open("r+b", buffering=0) as pipe, started([*command, "quiet panic=-1 mitigations=off"]) as process:
-            yield Console(process, pipe, log)
+        with qemu_console([*command, "quiet panic=-1 mitigations=off"], directory) as console:
+            yield console
 
 
 def survive_kills(guest):

@@ -7,9 +7,8 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from framework.commands import succeed
-from framework.console import TIMEOUT_S, Console
+from framework.console import TIMEOUT_S, qemu_console
 from framework.paths import ROOT, TARGET
-from framework.scripts import started
 
 HERE = Path(__file__).parent
 IMAGE = TARGET / "guest/debian"
@@ -48,15 +47,11 @@ class Machine:
 
     def boot(self, **sockets):
         """Each vhost-user socket becomes a disk after the machine's own: /dev/vdc, /dev/vdd and so on."""
-        fifo, log = self.directory / "console.in", self.directory / "console.out"
-        fifo.unlink(missing_ok=True)
-        os.mkfifo(fifo)
         options = f"""
             -machine q35,memory-backend=memory -accel {self.accelerator} -cpu max -smp 2 -m {MEMORY}
             -object memory-backend-memfd,id=memory,size={MEMORY},share=on
             -nodefaults -no-user-config -display none -no-reboot -kernel {IMAGE}/vmlinuz -initrd {IMAGE}/initrd
             -serial file:{self.directory}/kernel.log
-            -chardev pipe,id=console,path={self.directory}/console -serial chardev:console
             -drive file={self.directory}/root.qcow2,if=none,id=root,cache=unsafe -device virtio-blk-pci,drive=root
             -drive file={self.directory}/data.raw,format=raw,if=none,id=data,cache=unsafe
             -device virtio-blk-pci,drive=data,serial=data
@@ -67,12 +62,9 @@ class Machine:
         for name, socket in sockets.items():
             options += ["-chardev", f"socket,id={name},path={socket},{reconnect}"]
             options += ["-device", f"vhost-user-blk-pci,chardev={name},num-queues=2"]
-        log.write_text("")
-        pipe = self.running.enter_context(fifo.open("r+b", buffering=0))
         # With only an equal share beside other tests, systemd and the daemons in an emulated guest time out.
         command = ["nice", "-n", "-8", "qemu-system-x86_64", *options, "-append", KERNEL_ARGS]
-        process = self.running.enter_context(started(command))
-        self.console = Console(process, pipe, log)
+        self.console = self.running.enter_context(qemu_console(command, self.directory))
         self.console.finish()
 
     def start(self, commands):

@@ -1,7 +1,11 @@
 """A guest's console, which executes each line as a shell command and then prints `@status N`."""
 
+import os
 import re
 import time
+from contextlib import contextmanager
+
+from framework.scripts import started
 
 # Of one command, in an emulated guest that shares its processor with other tests.
 TIMEOUT_S = 1800
@@ -54,3 +58,15 @@ class Console:
     def attempt(self, command):
         self.start(command)
         return self.result()
+
+
+@contextmanager
+def qemu_console(command, directory):
+    """Runs QEMU with one more serial port, which is the console. Its files are in `directory`."""
+    fifo, log = directory / "console.in", directory / "console.out"
+    fifo.unlink(missing_ok=True)
+    os.mkfifo(fifo)
+    log.write_text("")
+    port = ["-chardev", f"pipe,id=console,path={directory}/console", "-serial", "chardev:console"]
+    with fifo.open("r+b", buffering=0) as pipe, started([*command, *port]) as process:
+        yield Console(process, pipe, log)

@@ -54,8 +54,10 @@ def write(path, progress):
 
 def advance(progress, pid):
     writer, enough = os.pidfd_open(int(pid)), acknowledged(progress) + SLOTS
-    while acknowledged(progress) < enough:
-        assert not select.select([writer], [], [], 0.2)[0], "the writer has failed"
+    while not select.select([writer], [], [], 0.2)[0]:
+        if acknowledged(progress) >= enough:
+            return
+    sys.exit("the writer has failed")
 
 
 def check(path, count):
