@@ -131,7 +131,12 @@ impl State {
                     self.tables.recovery.unverified.entry(id).or_default().insert(index, new);
                     self.tables.recovery.note_lost(id, chunk);
                 }
-                None => self.tables.recovery.note_lost(id, chunk),
+                None => {
+                    if let Some(index) = index {
+                        self.offer_newest_pack(id, index, chunk);
+                    }
+                    self.tables.recovery.note_lost(id, chunk);
+                }
             }
         }
         if let Some(volume) = self.tables.volumes.get(&id).filter(|_| restored > 0) {
@@ -209,7 +214,7 @@ impl State {
     }
 
     /// Whether the chunk can be served at this index, and is newer than what the state has there.
-    fn fits(&self, id: VolumeId, index: u32, chunk: &Chunk) -> bool {
+    pub(super) fn fits(&self, id: VolumeId, index: u32, chunk: &Chunk) -> bool {
         // A deleted volume gets no new chunks, but what its clones need may be packed.
         let can_have_it = |volume: &&Volume| has_user_head(volume) || chunk.pack.is_some();
         let Some(volume) = self.tables.volumes.get(&id).filter(can_have_it) else { return false };

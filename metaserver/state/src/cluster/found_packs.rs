@@ -8,8 +8,9 @@
 //! - No fragment is deleted, not even a reserved one: its commit may have been lost.
 
 use crate::limits::MAX_FOUND_CHUNKS;
-use crate::machine::{Chunk, FoundPack, State, Volume, fragment_places};
+use crate::machine::{Chunk, FoundPack, NEWEST_PACKS, State, Volume, fragment_places};
 use crate::placement::packs::put_fragment;
+use levee_probe::mutant;
 use levee_proto::api::{FragmentInfo, FragmentRole, HeldReplica, PackInfo, ReplicaPlace};
 use levee_proto::{ChunkId, NodeId, ReplicaId, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -90,6 +91,23 @@ impl State {
         let members = dead.iter().map(|place| ReplicaPlace { replica: self.tables.last.next_replica(), ..*place });
         successor.replicas.extend(members);
         !dead.is_empty()
+    }
+
+    /// `newest` was found at this index, and cannot be served. It shows that the state's chunk was replaced, even if the
+    /// disks have not deleted that yet. So its own pack, or one that was made of it, has the most recent data.
+    pub(crate) fn offer_newest_pack(&mut self, id: VolumeId, index: u32, newest: ChunkId) {
+        if self.level() < NEWEST_PACKS || mutant!("a replaced chunk is preferred to a pack") {
+            return;
+        }
+        let found = self.tables.recovery.packs.get(&id).into_iter().flat_map(BTreeMap::values);
+        let mut packs = found.filter(|found| found.index == Some(index)).map(|found| &found.pack);
+        let pack = packs.rfind(|pack| pack.successor() >= newest && self.is_readable(pack));
+        let Some((pack, volume)) = pack.cloned().zip(self.volume(id)) else { return };
+        let places = self.places_beside(&pack, volume);
+        let successor = self.empty_successor(pack, places.into_iter());
+        if self.fits(id, index, &successor) {
+            self.tables.recovery.unverified.entry(id).or_default().insert(index, successor);
+        }
     }
 
     /// Decides about the fragments that have not returned with a successor.

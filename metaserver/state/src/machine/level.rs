@@ -161,6 +161,9 @@ pub const FROZEN_SCHEDULES: u32 = 14;
 /// From this one on events name the new I/O limits, and count clones correctly.
 pub const EXACT_EVENTS: u32 = 14;
 
+/// From this one on a recovery offers the newest pack of an index whose newest chunk cannot be served.
+pub const NEWEST_PACKS: u32 = 14;
+
 /// That of logs and snapshots which name none.
 pub const FIRST_LEVEL: u32 = 1;
 

@@ -142,6 +142,40 @@ fn a_pack_without_a_successor_returns_with_consent_if_its_chunk_is_gone() {
     }
 }
 
+/// Disks delete in their own time, so the state's chunk may be whole although it was replaced long ago.
+#[test]
+fn the_newest_pack_returns_with_consent_if_too_little_of_the_newest_chunk_is_left() {
+    for is_created in [true, false] {
+        let mut scene = Scene::new();
+        let first = scene.commit(0);
+        scene.world.hold(V, &first, 1);
+        let second = scene.commit(0);
+        // Either the second successor is being created, or the first is being deleted.
+        let short = if is_created { &second } else { &first };
+        scene.world.hold(V, short, 1);
+        scene.erase(&short.replicas[1..].iter().map(|place| place.replica).collect());
+        let mut state = scene.assert_blocked();
+        accept(&mut state);
+        let new = chunk(&state, "v", 0);
+        assert_eq!((new.chunk, new.replicas.len()), (second.chunk, 3), "{is_created}");
+        assert_eq!((fragments(&new), deletes(&state)), (fragments(&second), [].into()));
+    }
+}
+
+#[test]
+fn an_aborted_pack_does_not_stand_in_for_a_later_one() {
+    let mut scene = Scene::new();
+    let old = chunk(&scene.backup, "v", 0);
+    scene.begin(0);
+    step(&mut scene.lost, "v", PackStep::Abort);
+    let successor = scene.commit(0);
+    scene.world.hold(V, &ChunkInfo { replicas: successor.replicas[..1].to_vec(), ..successor.clone() }, 1);
+    scene.erase(&first_ids(&successor, 3));
+    let mut state = scene.assert_blocked();
+    accept(&mut state);
+    assert!(scene.has(&state, &old), "{:?}", chunk(&state, "v", 0));
+}
+
 /// An earlier recovery has replaced the state's chunk by a successor, and has kept the old replicas.
 #[test]
 fn a_pack_of_a_later_epoch_than_its_chunk_returns_with_consent() {

@@ -58,6 +58,7 @@ pub const MUTANTS: &[&str] = &[
     "a removed copy is still read",
     "a repair clears later damage",
     "a repeated write does not wait for the first",
+    "a replaced chunk is preferred to a pack",
     "a replay begins before the segment list",
     "a replica hides that it lost entries",
     "a restart makes a block readable",
@@ -181,6 +182,10 @@ pub const MUTANTS: &[&str] = &[
 /// Those that random faults seldom bring about, and the test that finds them.
 pub const FOUND_BY_TEST: &[(&str, &str)] = &[
     ("half an adopted volume can be used", "replication::half_an_adopted_volume_is_unusable_until_it_is_rolled_back"),
+    (
+        "a replaced chunk is preferred to a pack",
+        "pack_recovery::the_newest_pack_returns_with_consent_if_too_little_of_the_newest_chunk_is_left",
+    ),
     ("a pack without an index is dropped", "pack_aging::a_pack_without_an_index_goes_once_it_is_overwritten"),
     (
         "a newcomer trusts old writes",

@@ -35,6 +35,12 @@ fn the_meta_servers_do_not_go_back_to_a_set_that_needs_an_operator() {
     assert_eq!(Simulation::Cluster.run(1_887_865, false).failure, None);
 }
 
+/// The meta servers are lost while a successor has one replica, and slow disks still have all earlier chunks.
+#[test]
+fn a_recovery_does_not_go_back_to_a_chunk_that_packs_have_replaced() {
+    assert_eq!(Simulation::Cluster.run(1_923_757, false).failure, None);
+}
+
 /// All disks take over 100 ms per operation, when a volume creates its first replicas or writes to them.
 #[test]
 fn the_first_requests_of_a_volume_evict_no_slow_disk() {
