@@ -80,6 +80,17 @@ def test_attach_outlasts_a_meta_server(cluster):
         assert attached.result()["node"] == "node-1"
 
 
+def test_attach_times_out_in_an_outage(cluster):
+    own = cluster("--nodes", "3", "--disk-size", "1G")
+    own.levee("volume", "create", "v", "--size", "1M")
+    own.kill("node-1")
+    with ThreadPoolExecutor() as pool:
+        refused = pool.submit(refusal, own, "volume", "attach", "v", "--node", "node-1", "--timeout", "15s")
+        wait_until("the attachment", lambda: refused.done() or own.levee("volume", "show", "v")["attachment"])
+        own.kill("meta-1")
+        assert "it stays attached" in refused.result() and "cannot reach" in refused.result()
+
+
 def test_services_at_boot(cluster):
     """systemd starts containers and guests as soon as these services report that they are ready."""
     own, name = cluster("--nodes", "1", "--disk-size", "1G"), f"boot-{os.getpid()}"
@@ -109,7 +120,10 @@ def test_services_at_boot(cluster):
             systemd = stack.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM))
             systemd.bind(str(own.directory / service))
             environment = clean_environment() | settings | {"NOTIFY_SOCKET": own.directory / service}
-            running[systemd] = stack.enter_context(started(command, env=environment))
+            log = stack.enter_context((own.directory / f"{service}.log").open("w"))
+            running[systemd] = stack.enter_context(started(command, env=environment, stderr=log))
+        logs = [own.directory / f"{service}.log" for service in services]
+        wait_until("the reason in each log", lambda: all("waiting for the meta" in log.read_text() for log in logs))
         for daemon in "meta-1", "node-1":
             assert [it.getsockname() for it in select.select(running, [], [], 3)[0]] == [], f"without {daemon}"
             assert [process.args for process in running.values() if process.poll() is not None] == []

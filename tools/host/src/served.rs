@@ -106,7 +106,10 @@ pub async fn wait_until(
     let (seconds, node) = (timeout.as_secs_f64(), &asked.node_name);
     match (served.await?, outage) {
         (Some(served), _) => Ok(served),
-        (None, Some(outage)) => Err(outage.into()),
+        (None, Some(outage)) => {
+            let context = format!("volume '{name}' may not be served yet; {}", unserved.words(name));
+            Err(anyhow::Error::from(outage).context(context))
+        }
         (None, None) => anyhow::bail!(
             "volume '{name}' is not served by {node} after {seconds} s: {reported}; {}",
             unserved.words(name)

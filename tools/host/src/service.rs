@@ -22,10 +22,12 @@ pub trait ClusterConfig: Send + Sync {
 /// Under systemd, waits for the meta servers and this host's storage daemon. Containers and guests are started as soon
 /// as the service is ready, and only once. After the timeout, those without a volume should start anyway.
 pub async fn wait_for_cluster(meta: &MetaClient, node: Option<&str>) {
+    if std::env::var_os("NOTIFY_SOCKET").is_none() {
+        return;
+    }
+    tracing::info!("waiting for the meta servers and this host's storage daemon");
     let place = Place { node: node.map(String::from), timeout: BOOT_TIMEOUT };
-    if std::env::var_os("NOTIFY_SOCKET").is_some()
-        && let Err(error) = place.wait_until_up(meta, None).await
-    {
+    if let Err(error) = place.wait_until_up(meta, None).await {
         tracing::warn!("no longer waiting for the cluster: {error:#}");
     }
 }

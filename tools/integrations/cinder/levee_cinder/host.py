@@ -149,6 +149,7 @@ def wait_for_cluster(api: Client, host: str) -> None:
     """Under systemd, waits for the meta servers and this host's storage daemon: Nova resumes its guests only once."""
     if not os.environ.get("NOTIFY_SOCKET"):
         return
+    logging.info("waiting for the meta servers and this host's storage daemon")
     for _ in attempts(BOOT_SECONDS):
         try:
             name = node_of(api, host)
