@@ -35,7 +35,11 @@ def mount_at_boot(machine):
 
 
 def log_in_at_boot(machine):
+    [drop_in] = re.findall(r"```ini\n(.+?)```", (ROOT / "docs/operations/iscsi.md").read_text(), re.DOTALL)
+    (machine.share / "initiator.conf").write_text(drop_in)
     machine.run(f"""
+        install -D -m 0644 -t /etc/systemd/system/levee-target.service.d /share/initiator.conf
+        systemctl daemon-reload
         echo InitiatorName={INITIATOR} >/etc/iscsi/initiatorname.iscsi
         levee volume create lun --size 64M --copies 1
         levee --json volume allow lun {INITIATOR} >/run/allowed
