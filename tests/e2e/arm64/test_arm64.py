@@ -71,6 +71,7 @@ def survive_kills(guest):
     for node in 1, 2, 3:
         guest.run(f"sleep 5; levee down --kill node-{node}; sleep 5; levee up --detach --timeout 5m")
         guest.run("until levee doctor; do sleep 1; done")
+    assert guest.run("cat status 2>/dev/null || true") == "", guest.run("cat load.json")
     print(guest.run("rm running; until [ -s status ]; do sleep 1; done; cat load.json; exit $(cat status)"))
     guest.run("levee volume verify vol && levee down && rm -r levee-data")
 
