@@ -93,8 +93,8 @@ impl State {
         !dead.is_empty()
     }
 
-    /// `newest` was found at this index, and cannot be served. It shows that the state's chunk was replaced, even if the
-    /// disks have not deleted that yet. So its own pack, or one that was made of it, has the most recent data.
+    /// `newest` was found at this index, and cannot be served. It shows that the state's chunk was replaced, even if
+    /// the disks have not deleted that yet. So its own pack, or one that was made of it, has the most recent data.
     pub(crate) fn offer_newest_pack(&mut self, id: VolumeId, index: u32, newest: ChunkId) {
         if self.level() < NEWEST_PACKS || mutant!("a replaced chunk is preferred to a pack") {
             return;
