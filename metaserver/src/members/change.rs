@@ -36,7 +36,10 @@ pub fn status(app: &App) -> Members {
         trouble: app.directory().trouble_of(*id),
     });
     let members: Vec<MemberStatus> = members.collect();
-    let changing = membership.get_joint_config().len() > 1 || members.iter().any(|m| m.role == MemberRole::Learner);
+    // Until the last step is committed, the others may still need this leader's vote to elect another.
+    let changing = metrics.membership_config.log_id() != metrics.committed_membership_config.log_id()
+        || membership.get_joint_config().len() > 1
+        || members.iter().any(|m| m.role == MemberRole::Learner);
     Members {
         leader: app.id,
         level: app.replicated.read(|state| state.level()),
