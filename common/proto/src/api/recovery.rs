@@ -292,14 +292,14 @@ impl HeldVolume {
             self.lost_chunks
         );
         let partly = format!(
-            "with {} of them, whose data may be outdated; any others read as zeros. If disks were absent, bring them \
-             back and recover again instead",
+            "with {} of them, whose data may be outdated; any others read as zeros, or as older data. If disks were \
+             absent, bring them back and recover again instead",
             self.unverified_chunks
         );
         let (why, effect) = match self.reason {
             Some(reason) => reason.explain(),
             None if self.unverified_chunks > 0 => (lost.as_str(), partly.as_str()),
-            None => (lost.as_str(), "without them: they read as zeros"),
+            None => (lost.as_str(), "without them: they read as zeros, or as older data"),
         };
         let also = if self.reason.is_some() && self.lost_chunks > 0 { format!("; {lost}") } else { String::new() };
         let clones = match self.clones.as_slice() {

@@ -257,7 +257,7 @@ Example:
     #[command(after_help = "\
 After `levee-metad recover`, a volume is blocked if its disks show a change that the meta servers have lost and cannot \
 repeat; `levee doctor` names it, and says which data is affected. Chunks that the meta servers no longer know read as \
-zeros, or, in a clone, as its parent snapshot.
+zeros, as older data or, in a clone, as its parent snapshot.
 
 Example:
   levee volume accept-loss vm1")]
