@@ -168,10 +168,7 @@ impl State {
         chunk.replicas.retain(|place| self.disk(place.disk).is_some());
         match self.volume(id).filter(|_| self.is_readable(&pack)) {
             // Its successor has not been created yet.
-            Some(volume) if chunk.config.is_first() => {
-                let places = self.places_beside(&pack, volume);
-                self.empty_successor(*pack, places.into_iter())
-            }
+            Some(_) if chunk.config.is_first() => self.new_successor(id, *pack),
             Some(_) => Chunk { pack: Some(pack), ..chunk },
             None => chunk,
         }

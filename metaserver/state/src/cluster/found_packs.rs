@@ -102,9 +102,8 @@ impl State {
         let found = self.tables.recovery.packs.get(&id).into_iter().flat_map(BTreeMap::values);
         let mut packs = found.filter(|found| found.index == Some(index)).map(|found| &found.pack);
         let pack = packs.rfind(|pack| pack.successor() >= newest && self.is_readable(pack));
-        let Some((pack, volume)) = pack.cloned().zip(self.volume(id)) else { return };
-        let places = self.places_beside(&pack, volume);
-        let successor = self.empty_successor(pack, places.into_iter());
+        let Some(pack) = pack.filter(|_| self.volume(id).is_some()).cloned() else { return };
+        let successor = self.new_successor(id, pack);
         if self.fits(id, index, &successor) {
             self.tables.recovery.unverified.entry(id).or_default().insert(index, successor);
         }
@@ -176,7 +175,7 @@ impl State {
                     .is_some_and(|chunk| chunk.id > pack.id || is_whole(chunk))
                 && pack.id.0 > self.tables.recovery.settled(id).last_chunk
         };
-        let (index, places) = (index.filter(is_needed), self.places_beside(&pack, volume));
+        let index = index.filter(is_needed);
         if index.is_some() {
             self.tables.recovery.note_lost(id, pack.successor());
         }
@@ -184,7 +183,7 @@ impl State {
             return pack.fragments.iter().for_each(|fragment| self.tables.recovery.note_unknown(fragment.replica));
         };
 
-        let successor = self.empty_successor(pack, places.into_iter());
+        let successor = self.new_successor(id, pack);
         self.tables.recovery.unverified.entry(id).or_default().insert(index, successor);
     }
 }

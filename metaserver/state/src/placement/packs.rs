@@ -254,7 +254,7 @@ impl State {
 
     /// Places for a successor whose replicas are all lost: live disks of distinct nodes. Those of the volume's class
     /// come first, then those of its fragments.
-    pub(crate) fn places_beside(&self, pack: &PackInfo, volume: &Volume) -> Vec<ReplicaPlace> {
+    fn places_beside(&self, pack: &PackInfo, volume: &Volume) -> Vec<ReplicaPlace> {
         let disks = pack.fragments.iter().map(|fragment| fragment.disk).chain(self.disks().map(|(id, _)| id));
         let mut disks: Vec<DiskId> = disks.collect();
         disks.sort_by_key(|disk| !self.has_class_of(volume, *disk));
@@ -265,8 +265,14 @@ impl State {
         distinct.map(|(disk, node)| ReplicaPlace { replica: ReplicaId(0), node, disk }).collect()
     }
 
+    /// For a pack of this volume that has lost its successor.
+    pub(crate) fn new_successor(&mut self, id: VolumeId, pack: PackInfo) -> Chunk {
+        let places = self.places_beside(&pack, &self.tables.volumes[&id]);
+        self.empty_successor(pack, places.into_iter())
+    }
+
     /// A successor with new replicas on the disks of `places`. They are not counted as placed yet.
-    pub(crate) fn empty_successor(&mut self, pack: PackInfo, places: impl Iterator<Item = ReplicaPlace>) -> Chunk {
+    fn empty_successor(&mut self, pack: PackInfo, places: impl Iterator<Item = ReplicaPlace>) -> Chunk {
         let replicas = places.map(|place| ReplicaPlace { replica: self.tables.last.next_replica(), ..place }).collect();
         Chunk { id: pack.successor(), config: ConfigNo::FIRST_OF_SUCCESSOR, replicas, pack: Some(Box::new(pack)) }
     }

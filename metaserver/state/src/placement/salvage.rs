@@ -170,8 +170,7 @@ impl State {
             }
             gone.extend(chunk.replicas.iter().map(|place| (chunk.id, *place)));
             let Some(pack) = chunk.pack.take() else { return false };
-            let places = self.places_beside(&pack, &self.tables.volumes[&id]);
-            *chunk = self.empty_successor(*pack, places.into_iter());
+            *chunk = self.new_successor(id, *pack);
             chunk.replicas.iter().for_each(|place| self.forget_earlier_deletes(place.disk, chunk.id));
             self.count_placed(chunk.replicas.iter().map(|place| (chunk.id, *place)));
             true
