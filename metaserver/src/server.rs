@@ -56,12 +56,14 @@ async fn run_member(args: Args) -> anyhow::Result<()> {
     let identity = start_identity(&args, door.hosts.clone(), &machine, &peers).await?;
     let internal = bind_internal(listener.local_addr()?, &identity.http.keyring).await?;
     let listeners = Listeners { api: listener, internal, dashboard: dashboard_port::bind(&args).await? };
-    let network =
-        Network { http: identity.http.clone(), directory: Directory::new(own, replicated.clone(), peers.clone()) };
+    let pins = raft::Pins::load(&database, replicated.clone())?;
+    let directory = Directory::new(own, pins, replicated.clone(), peers.clone());
+    let network = Network { http: identity.http.clone(), directory };
     let log = LogStore::new(database);
     let config = Arc::new(raft::config(args.snapshot_every)?);
     let raft = Raft::new(args.id, config, network.clone(), log.clone(), machine).await;
     let raft = raft.context("cannot start consensus")?;
+    network.directory.pins.watch(raft.metrics());
 
     let (stop, stopping) = watch::channel(false);
     let (contact, fatal) = (Contact::default(), watch::Sender::new(None));

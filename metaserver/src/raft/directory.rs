@@ -3,8 +3,11 @@
 //! A member is looked for where the group's membership says, and where `--peers` says if that fails: after a move of
 //! all members the membership is out of date, after a move of one member `--peers` is.
 
-use super::{LeaderId, Vote};
-use super::{LogId, Replicated};
+use super::messages::{identity, membership_id};
+use super::{LeaderId, LogId, Pins, Replicated, Vote};
+use crate::error::Error;
+use axum::http::HeaderMap;
+use levee_proto::api::ProblemKind;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -33,6 +36,7 @@ pub struct Seen {
 #[derive(Clone)]
 pub struct Directory {
     pub own: Identity,
+    pub pins: Arc<Pins>,
     replicated: Replicated,
     peers: Arc<BTreeMap<u64, String>>,
     notes: Arc<Mutex<BTreeMap<u64, Note>>>,
@@ -67,9 +71,10 @@ impl Note {
 }
 
 impl Directory {
-    pub fn new(own: Identity, replicated: Replicated, peers: BTreeMap<u64, String>) -> Directory {
+    pub fn new(own: Identity, pins: Pins, replicated: Replicated, peers: BTreeMap<u64, String>) -> Directory {
         Directory {
             own,
+            pins: Arc::new(pins),
             replicated,
             peers: Arc::new(peers),
             notes: Arc::default(),
@@ -99,7 +104,7 @@ impl Directory {
     }
 
     /// Anybody may call himself a member: only those that are one are remembered.
-    pub fn heard(&self, id: u64, folder: Uuid, level: u32) {
+    fn heard(&self, id: u64, folder: Uuid, level: u32) {
         let member = self.replicated.membership().membership().get_node(&id).is_some();
         if !member && !self.peers.contains_key(&id) {
             return;
@@ -142,7 +147,7 @@ impl Directory {
 
     /// The directory that the member's promises are in, if it is known.
     pub fn pinned(&self, id: u64) -> Option<Uuid> {
-        self.replicated.read(|state| state.member_folder(id))
+        self.pins.folder(id)
     }
 
     /// Remembers what is wrong with a member, and says so once.
@@ -189,6 +194,19 @@ impl Directory {
     pub fn held(&self, id: u64, vote: &Vote, entry: LogId) -> bool {
         let holds = self.notes().get(&id).and_then(|note| note.holds);
         holds.is_some_and(|(leader, upto)| leader == vote.leader_id && upto.index >= entry.index)
+    }
+
+    /// Checks the sender of a message, and records the result. One with a newer membership may have been replaced in
+    /// entries that this member can only get from it.
+    pub fn check_sender(&self, id: u64, headers: &HeaderMap) -> Result<(), Error> {
+        let Some((folder, level)) = identity(headers) else { return Ok(()) };
+        let stranger = self.stranger(id, folder).filter(|_| !self.pins.are_older_than(membership_id(headers)));
+        self.trouble(id, stranger.clone());
+        if let Some(stranger) = stranger {
+            return Err(Error::new(ProblemKind::Conflict, stranger));
+        }
+        self.heard(id, folder, level);
+        Ok(())
     }
 
     /// What is wrong with a member that has this directory, if something is.

@@ -151,6 +151,10 @@ impl Replicated {
         self.changes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub fn applied(&self) -> Option<LogId> {
+        self.lock().applied
+    }
+
     /// Who is in the group by the newest committed word, and that word's log index.
     pub fn membership(&self) -> Membership {
         self.lock().membership.clone()

@@ -1,7 +1,7 @@
 //! The messages between members that are not openraft's own types. Their JSON is that of all releases.
 
 use super::types::{LogId, Meta, Vote};
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -14,6 +14,8 @@ pub const FOLDER_HEADER: &str = "levee-folder";
 pub const LEVEL_HEADER: &str = "levee-level";
 /// Header that names the directory which the receiver is known to have.
 pub const EXPECTED_HEADER: &str = "levee-expected-folder";
+/// Header of requests and responses with the log id of the sender's newest membership, as JSON.
+const MEMBERSHIP_HEADER: &str = "levee-membership";
 
 /// A member's answer to one that would like to lead.
 #[derive(Debug, Serialize, Deserialize)]
@@ -65,6 +67,16 @@ pub struct PieceId {
 pub(super) fn identity(headers: &HeaderMap) -> Option<(Uuid, u32)> {
     let text = |name: &str| headers.get(name)?.to_str().ok();
     Some((text(FOLDER_HEADER)?.parse().ok()?, text(LEVEL_HEADER)?.parse().ok()?))
+}
+
+/// None if the sender has no log, or is of an earlier release.
+pub(super) fn membership_id(headers: &HeaderMap) -> Option<LogId> {
+    serde_json::from_slice(headers.get(MEMBERSHIP_HEADER)?.as_bytes()).ok()
+}
+
+pub(super) fn membership_header(id: Option<LogId>) -> HeaderMap {
+    let value = id.and_then(|id| HeaderValue::try_from(serde_json::to_string(&id).ok()?).ok());
+    value.map(|value| (HeaderName::from_static(MEMBERSHIP_HEADER), value)).into_iter().collect()
 }
 
 /// Length of the JSON (4 bytes, little-endian), the JSON, then the data as it is: bytes as JSON numbers

@@ -1,7 +1,7 @@
 //! Messages to the other members.
 
 use super::directory::Directory;
-use super::messages::{AppendResponse, Canvass, PieceResponse, SnapshotPiece, identity, pack_snapshot};
+use super::messages::{AppendResponse, Canvass, PieceResponse, SnapshotPiece, membership_header, pack_snapshot};
 use super::send_snapshot::send_snapshot;
 use super::snapshot_file::{Snapshot, SnapshotData};
 use super::validate::{Refusal, check_term, higher_vote};
@@ -14,7 +14,6 @@ use openraft::BasicNode;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest, VoteResponse};
-use reqwest::header::HeaderMap;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
 
@@ -99,25 +98,12 @@ impl Peer {
             .header(FROM_HEADER, own.id)
             .header(FOLDER_HEADER, own.folder.to_string())
             .header(LEVEL_HEADER, own.level)
+            .headers(membership_header(self.directory.pins.membership_id()))
             .timeout(ttl);
         if let Some(folder) = self.directory.pinned(self.target) {
             request = request.header(EXPECTED_HEADER, folder.to_string());
         }
         request
-    }
-
-    /// Notes who has answered; an error if what it says must not count.
-    fn recognise(&self, headers: &HeaderMap) -> Result<(), Error> {
-        let Some((folder, level)) = identity(headers) else { return Ok(()) };
-        let stranger = self.directory.stranger(self.target, folder);
-        self.directory.trouble(self.target, stranger.clone());
-        match stranger {
-            Some(stranger) => Err(Error::new(ProblemKind::Conflict, stranger)),
-            None => {
-                self.directory.heard(self.target, folder, level);
-                Ok(())
-            }
-        }
     }
 
     async fn call<T: DeserializeOwned>(
@@ -130,7 +116,7 @@ impl Peer {
         let sent = self.request(reqwest::Method::POST, path, ttl).body(body).send().await;
         let response = sent.map_err(|e| self.transport(e))?;
         let status = response.status();
-        let known = self.recognise(response.headers());
+        let known = self.directory.check_sender(self.target, response.headers());
         let bytes = whole(response).await.map_err(|e| match e {
             Some(error) => self.transport(error),
             None => unreachable("the answer is too long"),
@@ -170,7 +156,7 @@ impl Peer {
             self.directory.failed(self.target);
             return None;
         };
-        self.recognise(response.headers()).ok()?;
+        self.directory.check_sender(self.target, response.headers()).ok()?;
         understood(response).await
     }
 

@@ -1,7 +1,7 @@
 //! Messages from the other members.
 
 use super::gate::Gate;
-use super::messages::{Canvass, identity, unpack_snapshot};
+use super::messages::{Canvass, membership_header, membership_id, unpack_snapshot};
 use super::receive::Receiver;
 use super::refuse::Refusals;
 use super::validate::Refusal;
@@ -70,6 +70,7 @@ async fn addressed(State(local): State<Local>, request: Request, next: Next) -> 
         response.headers_mut().insert(FOLDER_HEADER, folder);
     }
     response.headers_mut().insert(LEVEL_HEADER, HeaderValue::from(own.level));
+    response.headers_mut().extend(membership_header(local.directory.pins.membership_id()));
     response
 }
 
@@ -80,8 +81,10 @@ fn check(local: &Local, headers: &HeaderMap) -> Result<(), Error> {
     if text(TO_HEADER).and_then(|v| v.parse().ok()) != Some(own.id) {
         return conflict(format!("this is member {}, the message is for another: check --peers", own.id));
     }
+    let from = text(FROM_HEADER).and_then(|v| v.parse::<u64>().ok());
     if let Some(expected) = text(EXPECTED_HEADER) {
-        let trouble = (expected != own.folder.to_string()).then(|| {
+        let is_behind = |from| local.directory.pins.has_missed(own.id, own.folder, from, membership_id(headers));
+        let trouble = (expected != own.folder.to_string() && !from.is_some_and(is_behind)).then(|| {
             let id = own.id;
             format!(
                 "meta server {id} has lost its data directory, and with it its votes, so it cannot take part: restore \
@@ -91,14 +94,7 @@ fn check(local: &Local, headers: &HeaderMap) -> Result<(), Error> {
         local.directory.trouble(own.id, trouble.clone());
         trouble.map_or(Ok(()), conflict)?;
     }
-    let from = text(FROM_HEADER).and_then(|v| v.parse::<u64>().ok());
-    if let (Some(from), Some((folder, level))) = (from, identity(headers)) {
-        let stranger = local.directory.stranger(from, folder);
-        local.directory.trouble(from, stranger.clone());
-        stranger.map_or(Ok(()), conflict)?;
-        local.directory.heard(from, folder, level);
-    }
-    Ok(())
+    from.map_or(Ok(()), |from| local.directory.check_sender(from, headers))
 }
 
 /// A body that arrived whole.

@@ -126,6 +126,81 @@ async fn a_member_that_lost_its_folder_counts_for_nothing_until_it_is_replaced()
     assert_eq!(page.items.len(), 3);
 }
 
+/// Gives a running member a new directory. The client must be that of another member.
+async fn replace(group: &mut Group, c: &Client, id: u64) {
+    let member = &mut group.members[id as usize - 1];
+    member.kill();
+    std::fs::remove_dir_all(&member.dir).unwrap();
+    member.start();
+    let path = format!("/v1/members/{id}/replace");
+    patiently("replacing", async || c.post::<Members>(&path, &ReplaceMember::default()).await.ok()).await;
+}
+
+#[tokio::test]
+async fn a_member_that_missed_a_replacement_forms_a_majority_with_the_new_directory() {
+    let mut group = Group::start(5, &[]).await;
+    let c = group.client(0);
+    c.register(1, 11).await;
+    pinned(&group).await;
+    group.members[4].kill();
+    replace(&mut group, &c, 2).await;
+    voters(&c, &[1, 2, 3, 4, 5]).await;
+    // Only the replaced member has this, so it must lead.
+    group.members[3].kill();
+    c.create_in_the_end("before", 1).await;
+    group.members[0].kill();
+    group.members[2].kill();
+    group.members[3].start();
+    group.members[4].start();
+    group.client(4).create_in_the_end("after", 1).await;
+    assert!(members(&group.client(4)).await.members.iter().all(|member| member.trouble.is_none()));
+}
+
+/// The new member applies the replaced member's old directory first, as it reads the log from the start.
+#[tokio::test]
+async fn a_replaced_member_leads_a_new_one() {
+    let mut group = Group::start(3, &[]).await;
+    let c = group.client(0);
+    c.register(1, 11).await;
+    pinned(&group).await;
+    for i in 0..150 {
+        c.create_in_the_end(&format!("v{i}"), 1).await;
+    }
+    replace(&mut group, &c, 2).await;
+    voters(&c, &[1, 2, 3]).await;
+    patiently("handing over", async || c.post::<Members>("/v1/members/2/lead", &()).await.ok()).await;
+    let mut fourth = Member::joining(&group, 4, &[]);
+    fourth.start();
+    voters(&c, &[1, 2, 3, 4]).await;
+    group.members[2].kill();
+    c.create_in_the_end("after", 1).await;
+    assert!(!fourth.log().contains("has lost its data directory"));
+}
+
+/// A restarted member applies its log only once there is a leader.
+#[tokio::test]
+async fn an_empty_member_does_not_elect_a_restarted_one() {
+    let mut group = Group::start(3, &[]).await;
+    group.client(0).register(1, 11).await;
+    pinned(&group).await;
+    group.members[0].kill();
+    group.client(1).create_in_the_end("answered", 1).await;
+    group.members[1].kill();
+    group.members[2].kill();
+    std::fs::remove_dir_all(&group.members[1].dir).unwrap();
+    group.members[0].start();
+    group.members[1].start();
+    let c = group.client(0);
+    patiently("refusing the empty member", async || {
+        assert!(c.get::<Members>("/v1/members").await.is_err(), "a member that lacks an answered change leads");
+        group.members[1].log().contains("has lost its data directory").then_some(())
+    })
+    .await;
+    group.members[2].start();
+    c.create_in_the_end("after", 1).await;
+    c.volume("answered").await;
+}
+
 #[tokio::test]
 async fn an_empty_member_does_not_bring_a_minority_to_a_majority() {
     let mut group = Group::start(3, &[]).await;
