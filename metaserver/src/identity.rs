@@ -34,7 +34,7 @@ impl Identity {
         identity.applicant.start(args.credentials.as_deref(), &others).await?;
         // A member of a secured cluster must not be open for a moment because it has lost one file.
         if !identity.is_valid()
-            && let Some(signer) = machine.replay().ok().and_then(|replay| replay.state.signer().ok())
+            && let Some(signer) = machine.replay().ok().flatten().and_then(|replay| replay.state.signer().ok())
             && signer.0.stage > SecurityStage::Preparing
         {
             identity.issue_own(signer)?;

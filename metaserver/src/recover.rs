@@ -17,7 +17,7 @@ use crate::clock::{self, now_ms};
 use crate::raft::{Batch, Database, Machine, Membership, Replay, Snapshots, backup};
 use anyhow::{Context, bail, ensure};
 use clap::Parser;
-use levee_meta_state::{Change, Command, CorrectClock, ExpectNodes, LEVEL, Recover};
+use levee_meta_state::{Change, Command, CorrectClock, ExpectNodes, LEVEL, PinMember, Recover, ReleaseMember};
 use levee_proto::api::{Principal, Secret, SecurityStage, Trust};
 use levee_proto::units::utc;
 use levee_trust::{Credentials, Keyring};
@@ -72,13 +72,16 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     );
     let database = Database::open(&args.dir, args.id, LEVEL)?;
     let machine = Machine::load(database.clone(), Snapshots::open(&args.dir)?, LEVEL)?;
-    let replay = machine.replay()?;
+    let replay = machine.replay()?.context("its log is empty")?;
     let Some(cluster) = replay.state.cluster() else {
         bail!("{dir} belongs to no cluster: there is nothing to recover")
     };
     describe(args, &replay, &short(cluster));
-    if_confirmed(args, cluster, replay.state.confirmed_clock_ms(), |batch| {
-        database.begin_alone(args.id, &args.url, batch).context("the log could not be changed")
+    if_confirmed(args, cluster, replay.state.confirmed_clock_ms(), |mut batch| {
+        // With a new number, this directory and those of the old members refuse each other.
+        let (id, folder) = (args.id, Uuid::new_v4());
+        batch.commands.extend([ReleaseMember { id }.into(), PinMember { id, folder }.into()]);
+        database.begin_alone(id, &args.url, folder, batch).context("the log could not be changed")
     })
 }
 

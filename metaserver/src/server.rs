@@ -56,7 +56,7 @@ async fn run_member(args: Args) -> anyhow::Result<()> {
     let identity = start_identity(&args, door.hosts.clone(), &machine, &peers).await?;
     let internal = bind_internal(listener.local_addr()?, &identity.http.keyring).await?;
     let listeners = Listeners { api: listener, internal, dashboard: dashboard_port::bind(&args).await? };
-    let pins = raft::Pins::load(&database, replicated.clone())?;
+    let pins = raft::Pins::load(&machine)?;
     let directory = Directory::new(own, pins, replicated.clone(), peers.clone());
     let network = Network { http: identity.http.clone(), directory };
     let log = LogStore::new(database);
@@ -101,7 +101,7 @@ async fn start_identity(
     machine: &Machine,
     peers: &BTreeMap<u64, String>,
 ) -> anyhow::Result<identity::Identity> {
-    let replay = machine.replay().ok();
+    let replay = machine.replay().ok().flatten();
     clock::start(replay.as_ref().map(|replay| &replay.state));
     let identity = identity::Identity::start(args, hosts, machine).await?;
     if let Some(replay) = replay.filter(|_| clock::status().is_unconfirmed) {

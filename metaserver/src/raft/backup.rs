@@ -84,7 +84,7 @@ pub fn install(dir: &Path, id: u64, url: &str, origin: &Origin, state: &Frozen, 
         snapshots.publish(&database, written, &meta).await?;
         database.write(move |tx| database::put(tx, database::PURGED, &last)).await
     })?;
-    database.begin_alone(id, url, batch)?;
+    database.begin_alone(id, url, database.folder(), batch)?;
     drop(database);
     for name in [DIRECTORY, database::NAME] {
         std::fs::rename(staging.join(name), dir.join(name))?;

@@ -220,8 +220,9 @@ impl Database {
         table.last()?.map(|(_, bytes)| serde_json::from_slice(bytes.value()).map_err(Into::into)).transpose()
     }
 
-    /// Ends the log with a membership of `id` alone, in a term above all that it has seen, and then `batch`.
-    pub fn begin_alone(&self, id: u64, url: &str, batch: Batch) -> anyhow::Result<()> {
+    /// Ends the log with a membership of `id` alone, in a term above all that it has seen, and then `batch`. The
+    /// directory gets the number `folder`.
+    pub fn begin_alone(&self, id: u64, url: &str, folder: Uuid, batch: Batch) -> anyhow::Result<()> {
         let seen: Option<Vote> = self.get(VOTE)?;
         let last = self.last_entry()?.map(|entry| entry.log_id).or(self.get(PURGED)?).context("the log is empty")?;
         // A term that leaves no room for others was never one: see `check_term`.
@@ -235,6 +236,7 @@ impl Database {
         let lines = entries.map(|entry| (entry.log_id.index, serde_json::to_vec(&entry)));
         self.blocking_write(move |tx| {
             put(tx, VOTE, &vote)?;
+            put(tx, FOLDER, &folder)?;
             let mut log = tx.open_table(LOG)?;
             for (index, bytes) in lines {
                 log.insert(index, bytes.map_err(std::io::Error::from)?.as_slice())?;

@@ -238,21 +238,20 @@ impl Machine {
         Ok(Machine { shared, database, snapshots, level })
     }
 
-    /// The state with all of the log applied, committed or not.
-    pub fn replay(&self) -> anyhow::Result<Replay> {
+    /// The state with all of the log applied, committed or not. None if the log is empty.
+    pub fn replay(&self) -> anyhow::Result<Option<Replay>> {
         let mut inner = self.shared.lock().clone();
         let first = inner.applied.map_or(0, |id| id.index + 1);
         for entry in self.database.entries(first..)? {
             inner.enter(entry);
         }
-        let last = inner.applied.context("its log is empty")?;
-        Ok(Replay { state: inner.state, last, membership: inner.membership })
+        Ok(inner.applied.map(|last| Replay { state: inner.state, last, membership: inner.membership }))
     }
 
     /// Which cluster this is, be it that only the log says so, whose commitment is not known yet.
     pub fn cluster(&self) -> Option<Uuid> {
         let applied = self.shared.read(State::cluster);
-        applied.or_else(|| self.replay().ok().and_then(|replay| replay.state.cluster()))
+        applied.or_else(|| self.replay().ok()??.state.cluster())
     }
 
     pub fn replicated(&self) -> Replicated {

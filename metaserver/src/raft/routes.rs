@@ -83,16 +83,20 @@ fn check(local: &Local, headers: &HeaderMap) -> Result<(), Error> {
     }
     let from = text(FROM_HEADER).and_then(|v| v.parse::<u64>().ok());
     if let Some(expected) = text(EXPECTED_HEADER) {
-        let is_behind = |from| local.directory.pins.has_missed(own.id, own.folder, from, membership_id(headers));
-        let trouble = (expected != own.folder.to_string() && !from.is_some_and(is_behind)).then(|| {
-            let id = own.id;
+        let (id, is_other) = (own.id, expected != own.folder.to_string());
+        // A log that has this directory shows that the sender is the one who is wrong.
+        let is_lost = is_other && local.directory.pinned(id) != Some(own.folder);
+        let trouble = is_lost.then(|| {
             format!(
                 "meta server {id} has lost its data directory, and with it its votes, so it cannot take part: restore \
                  the old directory, or start it with an empty one and run `levee meta replace {id}`"
             )
         });
-        local.directory.trouble(own.id, trouble.clone());
+        local.directory.trouble(id, trouble.clone());
         trouble.map_or(Ok(()), conflict)?;
+        if is_other && !from.is_some_and(|from| local.directory.pins.may_lag(from, membership_id(headers))) {
+            return conflict(format!("meta server {id} was replaced or recovered, and the sender is not in its group"));
+        }
     }
     from.map_or(Ok(()), |from| local.directory.check_sender(from, headers))
 }

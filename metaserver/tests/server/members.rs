@@ -4,6 +4,7 @@ use crate::common::*;
 use levee_meta_state::State;
 use levee_proto::api::*;
 use nix::sys::signal::Signal;
+use uuid::Uuid;
 
 async fn members(c: &Client) -> Members {
     patiently("asking who is there", async || c.get::<Members>("/v1/members").await.ok()).await
@@ -133,7 +134,48 @@ async fn replace(group: &mut Group, c: &Client, id: u64) {
     std::fs::remove_dir_all(&member.dir).unwrap();
     member.start();
     let path = format!("/v1/members/{id}/replace");
-    patiently("replacing", async || c.post::<Members>(&path, &ReplaceMember::default()).await.ok()).await;
+    patiently("replacing", async || {
+        // With a key, as `levee` sends it, the log has the commands inside others.
+        let request = group.http.post(format!("{}{path}", c.url)).header("Idempotency-Key", Uuid::new_v4().to_string());
+        request.json(&ReplaceMember::default()).send().await.ok()?.error_for_status().ok()
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_replaced_member_counts_after_a_restart_of_all() {
+    let mut group = Group::start(3, &[]).await;
+    let c = group.client(0);
+    c.register(1, 11).await;
+    pinned(&group).await;
+    replace(&mut group, &c, 2).await;
+    voters(&c, &[1, 2, 3]).await;
+    group.members[2].kill();
+    c.create_in_the_end("before", 1).await;
+    group.members[..2].iter_mut().for_each(Member::kill);
+    group.members[..2].iter_mut().for_each(Member::start);
+    c.create_in_the_end("after", 1).await;
+}
+
+#[tokio::test]
+async fn old_members_do_not_take_over_a_recovered_one() {
+    let mut group = Group::start(5, &[]).await;
+    let (c, old) = (group.client(0), group.client(1));
+    c.register(1, 11).await;
+    pinned(&group).await;
+    let cluster = c.get::<ClusterInfo>("/v1/cluster").await.unwrap().cluster.simple().to_string();
+    group.members[0].kill();
+    // The old group goes on, and changes its membership.
+    replace(&mut group, &old, 3).await;
+    voters(&old, &[1, 2, 3, 4, 5]).await;
+    let (dir, url) = (group.members[0].dir.display().to_string(), c.url.clone());
+    assert!(run(&["recover", "--dir", &dir, "--id", "1", "--url", &url, "--confirm", &cluster[..8]]).status.success());
+    group.members[0].change_args("--peers", &[]);
+    group.members[0].start();
+    c.create_in_the_end("recovered", 1).await;
+    patiently("being refused", async || members(&old).await.members[0].trouble.clone()).await;
+    c.volume("recovered").await;
+    assert_eq!(voters(&c, &[1]).await.members[0].trouble, None);
 }
 
 #[tokio::test]
