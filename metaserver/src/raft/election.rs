@@ -6,10 +6,10 @@
 //! stands for election. A member that was stopped itself, so that the silence is its own, waits for another lease.
 
 use super::messages::Canvass;
-use super::{LogStore, Membership, Network, Raft};
+use super::{LogStore, Membership, Network, Raft, Types};
 use crate::limits::*;
-use openraft::ServerState;
 use openraft::rt::WatchReceiver;
+use openraft::{RaftMetrics, ServerState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -69,7 +69,7 @@ pub async fn run(raft: Raft, network: Network, log: LogStore, contact: Contact) 
         }
         let alone = metrics.membership_config.voter_ids().all(|id| id == own);
         let silent = alone || contact.silence() >= LEASE;
-        if !voter || metrics.state == ServerState::Leader || !silent {
+        if !voter || metrics.state == ServerState::Leader || !silent || is_catching_up(&network, &metrics, alone) {
             attempt = Instant::now() + delay();
             continue;
         }
@@ -87,6 +87,15 @@ pub async fn run(raft: Raft, network: Network, log: LogStore, contact: Contact) 
             tokio::time::sleep(VOTE_WAIT).await;
         }
     }
+}
+
+/// Whether the log so far is about an earlier member with this id, whose vote this one does not inherit.
+fn is_catching_up(network: &Network, metrics: &RaftMetrics<Types>, alone: bool) -> bool {
+    let own = network.directory.own;
+    let (leader, since) = (metrics.vote.leader_id, metrics.membership_config.log_id().map(|id| id.leader_id.term));
+    // The first entries record no directories. But nobody else can be elected while there is only one voter.
+    let follows_later_leader = metrics.vote.committed && leader.node_id != own.id && Some(leader.term) > since;
+    (alone && follows_later_leader) || network.directory.stranger(own.id, own.folder).is_some()
 }
 
 /// Each attempt draws another one, so that two members do not stand against each other for ever.

@@ -62,7 +62,12 @@ pub fn router(local: Local, extra: Router) -> Router {
 /// Refuses what is meant for another member, or comes from one that must not count.
 async fn addressed(State(local): State<Local>, request: Request, next: Next) -> Response {
     let mut response = match check(&local, request.headers()) {
-        Ok(()) => next.run(request).await,
+        Ok(()) => {
+            let mut response = next.run(request).await;
+            // Not with a refusal: the memberships of two different groups cannot be compared.
+            response.headers_mut().extend(membership_header(local.directory.pins.membership_id()));
+            response
+        }
         Err(error) => error.into_response(),
     };
     let own = local.directory.own;
@@ -70,7 +75,6 @@ async fn addressed(State(local): State<Local>, request: Request, next: Next) -> 
         response.headers_mut().insert(FOLDER_HEADER, folder);
     }
     response.headers_mut().insert(LEVEL_HEADER, HeaderValue::from(own.level));
-    response.headers_mut().extend(membership_header(local.directory.pins.membership_id()));
     response
 }
 

@@ -157,6 +157,32 @@ async fn a_replaced_member_counts_after_a_restart_of_all() {
     c.create_in_the_end("after", 1).await;
 }
 
+/// It is the only voter in the part of the log that it gets first.
+#[tokio::test]
+async fn a_replaced_founder_does_not_elect_itself_while_it_catches_up() {
+    let mut group = Group::start(1, &[]).await;
+    group.client(0).register(1, 11).await;
+    for i in 0..300 {
+        group.client(0).create_in_the_end(&format!("v{i}"), 1).await;
+    }
+    for id in 2..=3 {
+        let mut member = Member::joining(&group, id, &[]);
+        member.start();
+        group.members.push(member);
+        voters(&group.client(0), &Vec::from_iter(1..=id)).await;
+    }
+    let c = group.client(1);
+    group.members[0].change_args("", &["--join", &c.url]);
+    let elections = |group: &Group| group.members[0].log().matches("member 1 leads").count();
+    let before = elections(&group);
+    replace(&mut group, &c, 1).await;
+    patiently("catching up", async || {
+        assert_eq!(elections(&group), before);
+        c.get::<Members>("/v1/members").await.ok().filter(|now| now.members.len() == 3 && !now.changing)
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn old_members_do_not_take_over_a_recovered_one() {
     let mut group = Group::start(5, &[]).await;
@@ -176,6 +202,26 @@ async fn old_members_do_not_take_over_a_recovered_one() {
     patiently("being refused", async || members(&old).await.members[0].trouble.clone()).await;
     c.volume("recovered").await;
     assert_eq!(voters(&c, &[1]).await.members[0].trouble, None);
+
+    // An old directory in the place of a new one is reported, although its membership is of a later term.
+    for _ in 0..4 {
+        let path = format!("/v1/members/{}/lead", if members(&old).await.leader == 4 { 5 } else { 4 });
+        patiently("handing over", async || old.post::<Members>(&path, &()).await.ok()).await;
+    }
+    replace(&mut group, &old, 3).await;
+    voters(&old, &[1, 2, 3, 4, 5]).await;
+    group.members[1..].iter_mut().for_each(Member::kill);
+    let (second, kept) = (&mut group.members[1], group.base.path().join("kept"));
+    std::fs::rename(&second.dir, &kept).unwrap();
+    second.change_args("--peers", &["--join", &url]);
+    second.start();
+    voters(&c, &[1, 2]).await;
+    second.kill();
+    std::fs::remove_dir_all(&second.dir).unwrap();
+    std::fs::rename(&kept, &second.dir).unwrap();
+    second.start();
+    let is_reported = || group.members[0].log().contains("meta server 2 has lost its data directory").then_some(());
+    patiently("reporting the old directory", async || is_reported()).await;
 }
 
 #[tokio::test]
