@@ -8,6 +8,7 @@ mod common;
 mod conventions;
 mod deprecated;
 mod detach;
+mod directories;
 mod features;
 mod group;
 mod hostile;
