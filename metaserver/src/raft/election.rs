@@ -6,10 +6,10 @@
 //! stands for election. A member that was stopped itself, so that the silence is its own, waits for another lease.
 
 use super::messages::Canvass;
-use super::{LogStore, Membership, Network, Raft, Types};
+use super::{LogId, LogStore, Membership, Network, Raft, Vote};
 use crate::limits::*;
+use openraft::ServerState;
 use openraft::rt::WatchReceiver;
-use openraft::{RaftMetrics, ServerState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -69,7 +69,10 @@ pub async fn run(raft: Raft, network: Network, log: LogStore, contact: Contact) 
         }
         let alone = metrics.membership_config.voter_ids().all(|id| id == own);
         let silent = alone || contact.silence() >= LEASE;
-        if !voter || metrics.state == ServerState::Leader || !silent || is_catching_up(&network, &metrics, alone) {
+        // A member whose removal is not committed may have the only log that can win.
+        let may_stand = voter || metrics.committed_membership_config.voter_ids().any(|id| id == own);
+        let leads = metrics.state == ServerState::Leader;
+        if !may_stand || leads || !silent || is_catching_up(&network, &metrics.vote, log.last(), alone) {
             attempt = Instant::now() + delay();
             continue;
         }
@@ -90,12 +93,11 @@ pub async fn run(raft: Raft, network: Network, log: LogStore, contact: Contact) 
 }
 
 /// Whether the log so far is about an earlier member with this id, whose vote this one does not inherit.
-fn is_catching_up(network: &Network, metrics: &RaftMetrics<Types>, alone: bool) -> bool {
-    let own = network.directory.own;
-    let (leader, since) = (metrics.vote.leader_id, metrics.membership_config.log_id().map(|id| id.leader_id.term));
-    // The first entries record no directories. But nobody else can be elected while there is only one voter.
-    let follows_later_leader = metrics.vote.committed && leader.node_id != own.id && Some(leader.term) > since;
-    (alone && follows_later_leader) || network.directory.stranger(own.id, own.folder).is_some()
+fn is_catching_up(network: &Network, vote: &Vote, last: Option<LogId>, alone: bool) -> bool {
+    let (own, leader) = (network.directory.own, vote.leader_id);
+    // The first entries record no directories. But if the only voter follows a later leader, its log is incomplete.
+    let lags = vote.committed && leader.node_id != own.id && last.is_none_or(|last| last.leader_id.term < leader.term);
+    (alone && lags) || network.directory.stranger(own.id, own.folder).is_some()
 }
 
 /// Each attempt draws another one, so that two members do not stand against each other for ever.

@@ -6,7 +6,7 @@ use levee_proto::api::*;
 use serde_json::{Value, json};
 
 /// Whether it was taken.
-async fn send(group: &Group, to: usize, path: &str, body: Vec<u8>) -> Result<String, String> {
+pub async fn send(group: &Group, to: usize, path: &str, body: Vec<u8>) -> Result<String, String> {
     let url = format!("{}/raft/{path}", group.members[to].url);
     let request = group.http.post(url).header("levee-member", (to + 1).to_string()).body(body);
     let response = request.send().await.unwrap_or_else(|e| panic!("member {} answers nothing to {path}: {e}", to + 1));
@@ -15,15 +15,15 @@ async fn send(group: &Group, to: usize, path: &str, body: Vec<u8>) -> Result<Str
     if taken { Ok(text) } else { Err(text) }
 }
 
-fn vote(term: u64, node: u64, committed: bool) -> Value {
+pub fn vote(term: u64, node: u64, committed: bool) -> Value {
     json!({ "leader_id": { "term": term, "node_id": node }, "committed": committed })
 }
 
-fn log_id(term: u64, node: u64, index: u64) -> Value {
+pub fn log_id(term: u64, node: u64, index: u64) -> Value {
     json!({ "leader_id": { "term": term, "node_id": node }, "index": index })
 }
 
-fn append(vote: Value, prev: Value, entries: Value, commit: Value) -> Vec<u8> {
+pub fn append(vote: Value, prev: Value, entries: Value, commit: Value) -> Vec<u8> {
     let rpc = json!({ "vote": vote, "prev_log_id": prev, "entries": entries, "leader_commit": commit });
     // A batch says its level first, and fields are written in the order of their names.
     rpc.to_string().replace("0level", "level").into_bytes()

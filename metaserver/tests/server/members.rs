@@ -1,9 +1,11 @@
 //! Members that come, go and move.
 
 use crate::common::*;
+use crate::hostile::{append, log_id, send, vote};
 use levee_meta_state::State;
 use levee_proto::api::*;
 use nix::sys::signal::Signal;
+use serde_json::{Value, json};
 
 pub async fn members(c: &Client) -> Members {
     patiently("asking who is there", async || c.get::<Members>("/v1/members").await.ok()).await
@@ -91,6 +93,33 @@ async fn a_folder_of_a_member_that_was_removed_is_of_no_use_any_more() {
     group.members[leaving - 1].start();
     group.members[leaving - 1].ended().await;
     c.create_in_the_end("after", 1).await;
+}
+
+/// A leader that crashes while it removes itself leaves such logs. The other member needs its vote, and cannot get it.
+#[tokio::test]
+async fn a_member_that_alone_has_its_removal_commits_it() {
+    let mut group = Group::start(2, &[]).await;
+    group.client(0).register(1, 11).await;
+    pinned(&group).await;
+    let stays = voters(&group.client(0), &[1, 2]).await.leader;
+    let (staying, leaving) = (stays as usize - 1, 2 - stays as usize);
+    group.members[staying].kill();
+    let nodes = json!({ stays.to_string(): { "addr": group.members[staying].url } });
+    let removal = json!({ "Membership": { "configs": [[stays]], "nodes": nodes } });
+    patiently("appending the removal", async || {
+        let canvass = group.http.get(format!("{}/raft/canvass", group.members[leaving].url));
+        let response = canvass.header("levee-member", (leaving + 1).to_string()).send().await.unwrap();
+        let last = response.json::<Value>().await.unwrap()["last"].take();
+        let (term, index) = (last["leader_id"]["term"].as_u64().unwrap() + 5, last["index"].as_u64().unwrap() + 1);
+        let entries = json!([{ "log_id": log_id(term, 7, index), "payload": removal }]);
+        let answer = send(&group, leaving, "append", append(vote(term, 7, true), last, entries, Value::Null)).await;
+        answer.unwrap().contains("Success").then_some(())
+    })
+    .await;
+    group.members[leaving].kill();
+    group.members.iter_mut().for_each(Member::start);
+    group.client(staying).create_in_the_end("after", 1).await;
+    voters(&group.client(staying), &[stays]).await;
 }
 
 #[tokio::test]
