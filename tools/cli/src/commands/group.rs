@@ -54,7 +54,10 @@ pub fn without_leader(meta: &MetaClient, survey: &Survey) -> levee_api_client::R
         condition("cluster".into(), ConditionWord::Leaderless, format!("the meta servers have had no leader{since}"));
     first.doing = vec!["attached volumes keep working; nothing can be created, attached, moved or repaired".into()];
     first.doing.push(match answer * 2 > all {
-        true => "a majority answers: it elects a leader within seconds, if its members reach each other".into(),
+        // A member that is still catching up knows only a part of its group.
+        true => "a majority answers: it elects a leader within seconds, if its members reach each other; if none is \
+                 elected, start all other meta servers too"
+            .into(),
         false => format!(
             "{answer} of {all} answer, and a majority is needed: start the others; if they are lost permanently, see \
              `levee-metad recover --help`"
