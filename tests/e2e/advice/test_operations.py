@@ -121,11 +121,12 @@ def test_advice_packs(start):
     admin.levee("volume cold v --code 2+2", "node drain node-4 --force --wait")
     admin.follow("cannot be satisfied", "volume cold", edit=lambda text: text.replace("K+P", "2+1 --single-parity"))
 
-    admin.levee("node drain node-3 --force --wait")
+    # With an empty node that is down, a pass fails although the policy fits. An unfit policy would hide the failure.
+    admin.levee("node drain node-3 --force --wait", "down --kill node-3", "node undrain node-3")
     assert "is not fully packed" in admin.attempt("volume pack v --wait").stderr
     # The cluster also retries by itself once the node is back.
     condition = admin.sees("cannot be packed", "volume pack")
-    admin.levee("node undrain node-3")
+    admin.levee("up --detach node-3")
     admin.paste(condition, "volume pack")
     admin.sees_end_of("cannot be packed")
     assert admin.levee("volume show v")["cold"]["packs"] > 0
