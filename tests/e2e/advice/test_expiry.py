@@ -38,17 +38,27 @@ def test_advice_overdue_backup(start):
         admin.sees_all_well()
 
 
+def snapshots(admin):
+    return [snapshot["name"] for snapshot in admin.levee("snapshot list v")]
+
+
 def test_advice_overdue_schedule(start):
     admin = start(1, size="512M")
     admin.fill("v", "--copies 1", mib=16)
     admin.levee("schedule create s v --at @daily --keep-last 1", "cluster limits --warn 1% --full 2%")
     admin.sees("cluster is full")
-    restart_on_day(admin, 2)
+    # A new leader runs the schedule if the node has not yet reported that it is full. Then the next day has to do.
+    for day in range(2, 10):
+        before = snapshots(admin)
+        restart_on_day(admin, day)
+        admin.sees("cluster is full")
+        if snapshots(admin) == before:
+            break
     condition = admin.sees("schedule s is overdue")
     admin.levee("cluster limits --warn 80% --full 95%")
     admin.paste(condition, "schedule run")
     admin.sees_all_well()
-    assert admin.levee("snapshot list v")
+    assert snapshots(admin) != before
 
 
 def test_advice_expiring_ca(start):
