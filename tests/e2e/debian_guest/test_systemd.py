@@ -125,7 +125,8 @@ def cut_power(machine):
 
 def remove_package(machine):
     """No mount may be left on a device that nothing serves."""
-    machine.run("systemctl stop 'load-*' && iscsiadm -m node --logout && dpkg --remove levee")
+    # udev reads a device after its writer has closed it, and a logout would fail that read.
+    machine.run("systemctl stop 'load-*' && udevadm settle && iscsiadm -m node --logout && dpkg --remove levee")
     assert machine.run("pgrep --list-full '^levee' || true; findmnt /srv/data || true") == ""
 
 
