@@ -75,7 +75,7 @@ async fn run_member(args: Args) -> anyhow::Result<()> {
     tokio::spawn(identity.keep_current(app.clone()));
     tracing::info!("member {} serves {own_url}, data in {}", args.id, args.dir.display());
     let failed = fatal.subscribe();
-    let gate = raft::Gate::new(raft.clone(), log.clone(), own, contact.clone());
+    let gate = raft::Gate::new(raft.clone(), log.clone(), app.directory().clone(), contact.clone());
     let local = raft::Local {
         raft: raft.clone(),
         directory: app.directory().clone(),

@@ -6,7 +6,7 @@
 use super::messages::{AppendResponse, SnapshotPiece};
 use super::snapshot_file::SnapshotFile;
 use super::validate::{Refusal, Standing};
-use super::{Contact, Identity, LeaderId, LogId, LogStore, Raft, Types, Vote};
+use super::{Contact, Directory, LeaderId, LogId, LogStore, Raft, Types, Vote};
 use openraft::raft::{AppendEntriesRequest, AppendError, VoteRequest, VoteResponse};
 use std::sync::Arc;
 use tokio::sync::{Mutex, MutexGuard};
@@ -16,7 +16,7 @@ use tokio::sync::{Mutex, MutexGuard};
 pub struct Gate {
     raft: Raft,
     log: LogStore,
-    own: Identity,
+    directory: Directory,
     contact: Contact,
     turn: Arc<Mutex<Agreed>>,
 }
@@ -32,16 +32,23 @@ fn stopping(fatal: impl std::fmt::Display) -> Refusal {
 }
 
 impl Gate {
-    pub fn new(raft: Raft, log: LogStore, own: Identity, contact: Contact) -> Gate {
-        Gate { raft, log, own, contact, turn: Arc::default() }
+    pub fn new(raft: Raft, log: LogStore, directory: Directory, contact: Contact) -> Gate {
+        Gate { raft, log, directory, contact, turn: Arc::default() }
     }
 
     async fn standing(&self, agreed: &Agreed) -> Result<Standing, Refusal> {
-        let core = self.raft.with_raft_state(|state| (*state.vote_ref(), state.local_committed().copied())).await;
-        let (vote, committed) = core.map_err(stopping)?;
+        let core = self.raft.with_raft_state(|state| {
+            (*state.vote_ref(), state.local_committed().copied(), state.membership_state.effective().clone())
+        });
+        let (vote, committed, membership) = core.await.map_err(stopping)?;
         let agreed = agreed.filter(|(leader, _)| *leader == vote.leader_id).map(|(_, id)| id);
-        let (own, level, log) = (self.own.id, self.own.level, self.log.positions());
-        Ok(Standing { own, level, vote, committed, agreed, log })
+        let own = self.directory.own;
+        // With another directory, the sole voter is an earlier member with this id, and the log goes on.
+        let is_sole_voter = membership.voter_ids().eq([own.id]) && self.directory.pinned(own.id) == Some(own.folder);
+        // Without a recovery, an unknown leader means that this directory is an old copy, which must not go on alone.
+        let knows_all = is_sole_voter && self.directory.pins.were_recovered();
+        let all_members = knows_all.then(|| membership.nodes().map(|(id, _)| *id).collect());
+        Ok(Standing { own: own.id, level: own.level, vote, committed, agreed, log: self.log.positions(), all_members })
     }
 
     async fn enter(&self) -> Result<(MutexGuard<'_, Agreed>, Standing), Refusal> {

@@ -24,6 +24,7 @@ struct Logged {
     last: LogId,
     membership: Option<LogId>,
     folders: BTreeMap<u64, Option<Uuid>>,
+    generation: u64,
 }
 
 impl Pins {
@@ -32,6 +33,7 @@ impl Pins {
             last,
             membership: *membership.log_id(),
             folders: membership.nodes().map(|(id, _)| (*id, state.member_folder(*id))).collect(),
+            generation: state.generation(),
         });
         Ok(Pins { replicated: machine.replicated(), logged, metrics: OnceLock::new() })
     }
@@ -50,6 +52,11 @@ impl Pins {
     pub fn folder(&self, id: u64) -> Option<Uuid> {
         let logged = self.logged().and_then(|logged| logged.folders.get(&id).copied());
         logged.unwrap_or_else(|| self.replicated.read(|state| state.member_folder(id)))
+    }
+
+    /// Whether the log has a recovery, so that members of an earlier group may exist.
+    pub fn were_recovered(&self) -> bool {
+        self.logged().map_or_else(|| self.replicated.read(|state| state.generation()), |logged| logged.generation) > 0
     }
 
     /// The newest membership in the log. Every replacement changes it, and an empty member has none.

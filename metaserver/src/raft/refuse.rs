@@ -28,7 +28,7 @@ impl Refusals {
     pub async fn answer(&self, refusal: Refusal) -> Error {
         let kind = match refusal {
             Refusal::Senseless(_) => ProblemKind::Invalid,
-            Refusal::Level(_) => ProblemKind::Conflict,
+            Refusal::Outsider(_) | Refusal::Level(_) => ProblemKind::Conflict,
             Refusal::Unable(_) => ProblemKind::Unavailable,
         };
         let said = format!("a message of another meta server was rejected: {refusal}");

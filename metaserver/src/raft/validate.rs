@@ -2,9 +2,8 @@
 //!
 //! openraft believes what it is told, stores it, and fails an assertion later, at every start if it comes to that. So
 //! nothing reaches it that contradicts itself, what is committed, or what the same leader has said before, and no
-//! number that leaves no room behind it. Who speaks is another question: whether the sender is a member of the group is
-//! not asked here, because one that was away for long has to follow, and to vote for, members that were taken in
-//! meanwhile.
+//! number that leaves no room behind it. The sender need not be a known member, because one that was away for long has
+//! to follow, and to vote for, members that were added meanwhile. The exception is a recovered sole voter.
 
 use super::messages::SnapshotPiece;
 use super::positions::Positions;
@@ -12,6 +11,7 @@ use super::{Entry, LogId, Meta, Types, Vote, entry_level};
 use levee_meta_state::{Change, Command};
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use openraft::{BasicNode, EntryPayload, Membership};
+use std::collections::BTreeSet;
 use std::fmt;
 
 /// How far a term may be ahead of the one that this member knows: elections of half a year, one a second.
@@ -36,6 +36,8 @@ const MAX_SNAPSHOT_NAME: usize = 100;
 pub enum Refusal {
     /// It makes no sense.
     Senseless(String),
+    /// Its sender is of another group.
+    Outsider(u64),
     /// It is of a level that this member does not know.
     Level(u32),
     /// This member ends, or cannot store what it was sent.
@@ -46,6 +48,9 @@ impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
         match self {
             Refusal::Senseless(why) => write!(f, "it makes no sense: {why}"),
+            Refusal::Outsider(id) => {
+                write!(f, "meta server {id} is not a member of this recovered group: stop it if it is of the old one")
+            }
             Refusal::Level(level) => write!(
                 f,
                 "it was {}: it is of level {level}, which this levee-metad does not know",
@@ -73,6 +78,8 @@ pub struct Standing {
     /// Up to where the leader of this vote has said that the log is its own.
     pub agreed: Option<LogId>,
     pub log: Positions,
+    /// All members, if this one is the sole voter of a recovered group: none can have been added without it.
+    pub all_members: Option<BTreeSet<u64>>,
 }
 
 impl Standing {
@@ -93,6 +100,11 @@ impl Standing {
         })?;
         require(vote.leader_id.node_id != self.own, || "it is said in this member's own name".into())?;
         require(vote.leader_id.node_id > 0 && vote.leader_id.term > 0, || format!("nobody has the vote {vote}"))?;
+        // A leader that has just removed itself has no later vote, and is still heard.
+        let sender = vote.leader_id.node_id;
+        if *vote > self.vote && self.all_members.as_ref().is_some_and(|members| !members.contains(&sender)) {
+            return Err(Refusal::Outsider(sender));
+        }
         let fresh = self.vote.leader_id.term == 0 && self.log.last().is_none();
         check_term(vote.leader_id.term, if fresh { None } else { Some(self.vote.leader_id.term) })
     }

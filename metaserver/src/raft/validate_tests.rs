@@ -19,7 +19,7 @@ fn standing() -> Standing {
     let mut log = Positions::after(Some(id(1, 2)));
     (3..=10).for_each(|index| log.push(id(if index < 6 { 1 } else { 4 }, index)));
     let vote = Vote::new_committed(5, 1);
-    Standing { own: OWN, level: LEVEL, vote, committed: Some(id(4, 7)), agreed: Some(id(4, 9)), log }
+    Standing { own: OWN, level: LEVEL, vote, committed: Some(id(4, 7)), agreed: Some(id(4, 9)), log, all_members: None }
 }
 
 fn batch(level: u32, at_ms: u64) -> EntryPayload<Batch, Membership<u64, BasicNode>> {

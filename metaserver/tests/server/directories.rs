@@ -1,8 +1,10 @@
 //! Members that lose their data directories, are replaced, or return with old ones.
 
 use crate::common::*;
+use crate::hostile::{append, send, vote};
 use crate::members::{members, pinned, voters};
 use levee_proto::api::*;
+use serde_json::{Value, json};
 use uuid::Uuid;
 
 #[tokio::test]
@@ -100,15 +102,12 @@ async fn old_members_do_not_take_over_a_recovered_one() {
     let (c, old) = (group.client(0), group.client(1));
     c.register(1, 11).await;
     pinned(&group).await;
-    let cluster = c.get::<ClusterInfo>("/v1/cluster").await.unwrap().cluster.simple().to_string();
+    let cluster = c.get::<ClusterInfo>("/v1/cluster").await.unwrap().cluster;
     group.members[0].kill();
     // The old group goes on, and changes its membership.
     replace(&mut group, &old, 3).await;
     voters(&old, &[1, 2, 3, 4, 5]).await;
-    let (dir, url) = (group.members[0].dir.display().to_string(), c.url.clone());
-    assert!(run(&["recover", "--dir", &dir, "--id", "1", "--url", &url, "--confirm", &cluster[..8]]).status.success());
-    group.members[0].change_args("--peers", &[]);
-    group.members[0].start();
+    recover_first(&mut group, cluster);
     c.create_in_the_end("recovered", 1).await;
     patiently("being refused", async || members(&old).await.members[0].trouble.clone()).await;
     c.volume("recovered").await;
@@ -124,7 +123,7 @@ async fn old_members_do_not_take_over_a_recovered_one() {
     group.members[1..].iter_mut().for_each(Member::kill);
     let (second, kept) = (&mut group.members[1], group.base.path().join("kept"));
     std::fs::rename(&second.dir, &kept).unwrap();
-    second.change_args("--peers", &["--join", &url]);
+    second.change_args("--peers", &["--join", &c.url]);
     second.start();
     voters(&c, &[1, 2]).await;
     second.kill();
@@ -133,6 +132,38 @@ async fn old_members_do_not_take_over_a_recovered_one() {
     second.start();
     let is_reported = || group.members[0].log().contains("meta server 2 has lost its data directory").then_some(());
     patiently("reporting the old directory", async || is_reported()).await;
+}
+
+/// Stops member 1, and starts it as a group of its own.
+fn recover_first(group: &mut Group, cluster: Uuid) {
+    let member = &mut group.members[0];
+    member.kill();
+    let (dir, cluster) = (member.dir.display().to_string(), cluster.simple().to_string());
+    let recovered = run(&["recover", "--dir", &dir, "--id", "1", "--url", &member.url, "--confirm", &cluster[..8]]);
+    assert!(recovered.status.success());
+    member.change_args("--peers", &[]);
+    member.start();
+}
+
+/// Recoveries by earlier releases kept the directory's id, so a message of the old members passes that check.
+#[tokio::test]
+async fn a_sole_member_refuses_an_unknown_leader_only_after_a_recovery() {
+    let mut group = Group::start(1, &[]).await;
+    let c = group.client(0);
+    c.register(1, 11).await;
+    pinned(&group).await;
+    let cluster = c.get::<ClusterInfo>("/v1/cluster").await.unwrap().cluster;
+    let heartbeat = |term| append(vote(term, 2, true), Value::Null, json!([]), Value::Null);
+    // Its directory may be an old copy, from before the group grew.
+    send(&group, 0, "append", heartbeat(100)).await.unwrap();
+    recover_first(&mut group, cluster);
+    for round in ["recovered", "restarted"] {
+        members(&c).await;
+        let why = send(&group, 0, "append", heartbeat(200)).await.unwrap_err();
+        assert!(why.contains("meta server 2 is not a member"), "{why}");
+        c.create_in_the_end(round, 1).await;
+        group.restart().await;
+    }
 }
 
 #[tokio::test]
