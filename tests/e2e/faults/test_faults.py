@@ -1,11 +1,12 @@
 """Short rounds of fault injection and of fuzzing."""
 
 import os
+import socket
 import subprocess
 from contextlib import ExitStack
 
 import pytest
-from framework import scripts
+from framework import ports, scripts
 from framework.paths import BIN, TARGET
 
 
@@ -34,3 +35,15 @@ def test_faults_fast(reserve_ports):
     load = ["--volumes", "1", "--volume-size", "64M", "--size-limit", "8M", "--qd", "2", "--queues", "1"]
     place = ["--address", "127.0.0.1", "--dir", TARGET / "faults-fast", "--base-port", str(reserve_ports())]
     scripts.run([BIN / "levee-faults", *faults, *load, *place], None)
+
+
+def test_faults_stay_within_their_ports(reserve_ports):
+    """The second site needs most ports. The next block belongs to another test."""
+    base = reserve_ports()
+    while (following := reserve_ports()) != base + ports.BLOCK:
+        base = following
+    faults = ["--rounds", "1", "--seed", "1", "--kinds", "site-outage", "--stall-limit", "300"]
+    load = ["--volumes", "1", "--volume-size", "64M", "--size-limit", "8M", "--qd", "2", "--queues", "1"]
+    place = ["--address", "127.0.0.1", "--dir", TARGET / "faults-ports", "--base-port", str(base)]
+    with socket.create_server(("127.0.0.1", following)):
+        scripts.run([BIN / "levee-faults", *faults, *load, *place], None)

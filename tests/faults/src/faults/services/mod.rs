@@ -19,7 +19,7 @@ use second_site::SecondSite;
 const VOLUME: &str = "iscsi";
 const INITIATOR: &str = "iqn.2026-01.com.example:faults";
 /// Above the cluster's base port, and unused by the daemons of both sites.
-const FIRST_TARGET_PORT: u16 = 180;
+const FIRST_TARGET_PORT: u16 = 30;
 
 pub struct Services {
     /// By node. That of the bystander has none.

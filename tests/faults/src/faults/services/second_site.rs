@@ -9,8 +9,8 @@ use levee_harness::sites::{GROUP, Listener};
 use crate::faults::FaultOptions;
 use crate::faults::volumes::{name_of, read_back_at};
 
-/// Above the first cluster's base port.
-const PORT_OFFSET: u16 = 100;
+/// Above the first cluster's base port. The site's node is 100 above that, and a test reserves only 200 ports.
+const PORT_OFFSET: u16 = 80;
 /// Enough for a recovery point and a full copy.
 const DISK_SIZE: u64 = 16 << 30;
 
