@@ -75,7 +75,8 @@ def recover(walk):
         cluster.levee("meta", "add", host.url(), "--timeout", "30s", seconds=40)
     walk.wait_members()
     walk.wait_healthy()
-    walk.moment("the group is made anew", may=COPYING, events=[
+    # The guest waits for every node's report, and then for a takeover as after a restart of its node.
+    walk.moment("the group is made anew", may=COPYING, guest_wait_s=5, events=[
         Happened("cluster", "cluster", "may be outdated"), Happened("cluster", "cluster", "volumes are opened again"),
         *[Happened("member", number, "join|added|vot") for number in ("4", "5")]],
         may_events=[Happened("cluster", "cluster", ANY), Happened("node", ANY, ANY), *RESTARTS])
