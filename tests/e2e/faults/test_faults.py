@@ -29,12 +29,16 @@ def test_fuzz_ports(reserve_ports):
         assert [target for target, run in runs.items() if run.wait() != 0] == []
 
 
+def inject_under_light_load(kinds, rounds, folder, base_port):
+    faults = ["--rounds", str(rounds), "--seed", "1", "--kinds", kinds, "--stall-limit", "300"]
+    load = ["--volumes", "1", "--volume-size", "64M", "--size-limit", "8M", "--qd", "2", "--queues", "1"]
+    place = ["--address", "127.0.0.1", "--dir", TARGET / folder, "--base-port", str(base_port)]
+    scripts.run([BIN / "levee-faults", *faults, *load, *place], None)
+
+
 @pytest.mark.fast
 def test_faults_fast(reserve_ports):
-    faults = ["--rounds", "3", "--seed", "1", "--kinds", "kill,all-killed", "--stall-limit", "300"]
-    load = ["--volumes", "1", "--volume-size", "64M", "--size-limit", "8M", "--qd", "2", "--queues", "1"]
-    place = ["--address", "127.0.0.1", "--dir", TARGET / "faults-fast", "--base-port", str(reserve_ports())]
-    scripts.run([BIN / "levee-faults", *faults, *load, *place], None)
+    inject_under_light_load("kill,all-killed", 3, "faults-fast", reserve_ports())
 
 
 def test_faults_stay_within_their_ports(reserve_ports):
@@ -42,8 +46,5 @@ def test_faults_stay_within_their_ports(reserve_ports):
     base = reserve_ports()
     while (following := reserve_ports()) != base + ports.BLOCK:
         base = following
-    faults = ["--rounds", "1", "--seed", "1", "--kinds", "site-outage", "--stall-limit", "300"]
-    load = ["--volumes", "1", "--volume-size", "64M", "--size-limit", "8M", "--qd", "2", "--queues", "1"]
-    place = ["--address", "127.0.0.1", "--dir", TARGET / "faults-ports", "--base-port", str(base)]
     with socket.create_server(("127.0.0.1", following)):
-        scripts.run([BIN / "levee-faults", *faults, *load, *place], None)
+        inject_under_light_load("site-outage", 1, "faults-ports", base)
