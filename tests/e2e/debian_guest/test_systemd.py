@@ -26,6 +26,7 @@ def mount_at_boot(machine):
         echo LEVEE_TOKEN_FILE=/etc/levee/map.token >/etc/levee/map.env
         levee map data
         mkfs.ext4 -q /dev/levee/data
+        udevadm settle
         levee unmap data
         echo '{fstab}' >>/etc/fstab
         systemctl daemon-reload
