@@ -16,7 +16,9 @@ SCRIPTS = "/source/tests/e2e/debian_guest/guest.d"
 MEMORY = "3G"
 KERNEL_ARGS = (
     "root=/dev/vda console=ttyS0 panic=-1 mitigations=off tsc=reliable no_timer_check audit=0 apparmor=0 "
-    "cryptomgr.notests systemd.mask=modprobe@drm.service systemd.mask=ldconfig.service"
+    "cryptomgr.notests systemd.mask=modprobe@drm.service systemd.mask=ldconfig.service "
+    # A periodic tick: with one-shot timers, an emulated CPU that misses one interrupt never runs its timers again.
+    "highres=off nohz=off"
 )
 # What the kernel says about a failed request, a damaged file system or a bug.
 KERNEL_ERRORS = "error, dev |Buffer I/O error|EXT4-fs error|XFS .*([Cc]orrupt|[Ss]hut)|BTRFS.* (error|warning)|BUG:"
