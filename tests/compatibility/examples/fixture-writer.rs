@@ -1,6 +1,6 @@
 //! `fixture-writer SOCKET MODEL LABEL KIND:OFFSET:LENGTH...`: applies the same requests to a volume and to a raw file.
-//! KIND is `write`, `discard` or `zero`. `tests/compatibility/make-fixtures` uses it, since not every release has an
-//! NBD server.
+//! KIND is `write`, `write-blank` (data that is all zeros), `discard` or `zero`. `tests/compatibility/make-fixtures`
+//! uses it.
 //!
 //! Each written sector names the label and its offset: the data compresses well, and no two sectors are equal.
 
@@ -33,7 +33,7 @@ fn apply(front: &mut FrontEnd, model: &File, label: &str, request: &str) -> Resu
     let [kind, offset, len] = request.split(':').collect::<Vec<_>>()[..] else { bail!("use KIND:OFFSET:LENGTH") };
     let size = |text| parse_size(text).map_err(anyhow::Error::msg);
     let (offset, len) = (size(offset)?, size(len)?);
-    let most = if kind == "write" { MAX_WRITE } else { MAX_ZEROES };
+    let most = if kind.starts_with("write") { MAX_WRITE } else { MAX_ZEROES };
     ensure!(len <= most as u64 && len.is_multiple_of(SECTOR as u64), "use whole sectors, at most {most} bytes");
     let tag = front.free_slot(0).context("no free slot")?;
     let mut data = vec![0; len as usize];
@@ -45,9 +45,13 @@ fn apply(front: &mut FrontEnd, model: &File, label: &str, request: &str) -> Resu
             front.put_data(tag, 0, &data);
             Operation::Write { offset, len: data.len() }
         }
+        "write-blank" => {
+            front.put_data(tag, 0, &data);
+            Operation::Write { offset, len: data.len() }
+        }
         "discard" => Operation::Discard { offset, len },
         "zero" => Operation::WriteZeroes { offset, len, unmap: false },
-        _ => bail!("the kinds are write, discard and zero"),
+        _ => bail!("the kinds are write, write-blank, discard and zero"),
     };
     front.submit(tag, operation, Shape::default());
     front.kick();

@@ -13,6 +13,7 @@ random_command() {
         "volume share $volume" "volume unshare $volume" "volume disallow $volume --all"
         "volume allow $volume iqn.2026-01.com.example:host-$number" "volume retype $volume gold"
         "snapshot create $volume@$snapshot" "snapshot delete $volume@$snapshot" "snapshot rollback $volume@$snapshot"
+        "volume set $volume --serial serial-$number" "schedule create $other $volume --at @daily --keep-last 1 --freeze"
         "type set gold --copies $number" "replication add pair $volume" "replication remove pair $volume"
     )
     read -ra words <<<"${commands[RANDOM % ${#commands[@]}]}"

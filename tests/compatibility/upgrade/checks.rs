@@ -1,7 +1,7 @@
 //! The steps of the test of a fixture.
 
 use crate::cluster::Cluster;
-use crate::contents::{Contents, Disk, Kind};
+use crate::contents::{Contents, Disk, Kind, Setting};
 use levee_harness::command::Ran;
 use levee_harness::guest::{BLOCK, Guest, REQUEST, pattern};
 use std::fs::File;
@@ -20,11 +20,15 @@ pub fn attached_volumes(cluster: &Cluster, contents: &Contents) {
     }
 }
 
-pub fn settings_and_tokens(cluster: &Cluster, contents: &Contents) {
-    for setting in &contents.settings {
+pub fn settings(cluster: &Cluster, settings: &[Setting]) {
+    for setting in settings {
         let document = cluster.ok(&setting.command.split(' ').collect::<Vec<_>>());
         assert_eq!(document.pointer(&setting.pointer), Some(&setting.value), "{}: {document:#}", setting.command);
     }
+}
+
+pub fn settings_and_tokens(cluster: &Cluster, contents: &Contents) {
+    settings(cluster, &contents.settings);
     for (file, volume) in &contents.tokens {
         let visible = cluster.ok(&["volume", "list", "--token-file", file]);
         let names: Vec<_> = visible.as_array().unwrap().iter().map(|volume| &volume["name"]).collect();

@@ -3,9 +3,10 @@
 //! The meta servers' state holds the daemons' addresses, so a fixture runs on the ports that it was made with. Fixtures
 //! with the same ports take turns.
 
-use levee_harness::command::{Ran, built, levee};
+use levee_harness::command::{Process, Ran, built, levee};
 use levee_harness::guest::BLOCK;
 use levee_harness::ports::LOCK_PORT_OFFSET;
+use levee_harness::process::{Daemon, daemons_of};
 use serde_json::Value;
 use std::fs::File;
 use std::net::TcpListener;
@@ -65,6 +66,18 @@ impl Cluster {
 
     pub fn up(&self) {
         self.ok(&["up", "--detach", "--timeout", "2m"]);
+    }
+
+    /// Starts the cluster, and kills it so long after the start of its first storage daemon.
+    pub fn start_and_kill(&self, delay: Duration) {
+        let up = Process(self.command(&["up", "--detach"]).stdout(Stdio::null()).spawn().unwrap());
+        let begun = Instant::now();
+        while !daemons_of(&self.dir()).unwrap().iter().any(Daemon::is_storage) {
+            assert!(begun.elapsed() < PATIENCE, "no storage daemon has started");
+        }
+        std::thread::sleep(delay);
+        drop(up);
+        daemons_of(&self.dir()).unwrap().iter().for_each(|daemon| daemon.kill_and_wait().unwrap());
     }
 
     pub fn start(&self) {
@@ -138,7 +151,7 @@ impl Cluster {
 
     fn destroy(&self) {
         let owned = if self.lock.is_some() { self.root.clone() } else { self.dir() };
-        for daemon in levee_harness::process::daemons_of(&owned).unwrap_or_default() {
+        for daemon in daemons_of(&owned).unwrap_or_default() {
             let _ = daemon.kill_and_wait();
         }
         let _ = std::fs::remove_dir_all(owned);

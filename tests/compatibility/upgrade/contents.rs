@@ -31,6 +31,12 @@ pub struct Setting {
     pub value: Value,
 }
 
+impl Setting {
+    fn new(command: &str, pointer: &str, json: &str) -> Setting {
+        Setting { command: command.into(), pointer: pointer.into(), value: serde_json::from_str(json).unwrap() }
+    }
+}
+
 pub struct Iscsi {
     pub volume: String,
     /// The input of `scsi.py`, and its output with the release's target.
@@ -56,12 +62,16 @@ pub struct Contents {
     /// Token files, and the only volume that each may see.
     pub tokens: Vec<(String, String)>,
     pub settings: Vec<Setting>,
+    /// Settings that are only in the meta servers' log: neither in their snapshot, nor in the metadata backup.
+    pub logged: Vec<Setting>,
     /// A replication group, and the bytes that were written after its newest recovery point.
     pub group: Option<(String, u64)>,
     /// The group's volumes, as the primary has them.
     pub replicated: Vec<Disk>,
     /// The same at that recovery point.
     pub point: Vec<Disk>,
+    /// The second site's own volumes.
+    pub standby: Vec<Disk>,
     pub iscsi: Option<Iscsi>,
     pub meta_backup: Option<MetaBackup>,
 }
@@ -88,15 +98,14 @@ impl Contents {
                 }
                 ["diff", stream, model] => all.diffs.push((root.join(stream), root.join(model))),
                 ["token", file, volume] => all.tokens.push((path(file), volume.into())),
-                ["setting", command, pointer, value] => {
-                    let value = serde_json::from_str(value).unwrap();
-                    all.settings.push(Setting { command: command.into(), pointer: pointer.into(), value });
-                }
+                ["setting", command, pointer, value] => all.settings.push(Setting::new(command, pointer, value)),
+                ["logged", command, pointer, value] => all.logged.push(Setting::new(command, pointer, value)),
                 ["group", name, unsent_bytes] => all.group = Some((name.into(), unsent_bytes.parse().unwrap())),
                 ["replicated", name, model, point] => {
                     all.replicated.push(disk(Kind::Volume, name, model));
                     all.point.push(disk(Kind::Volume, name, point));
                 }
+                ["standby", name, model] => all.standby.push(disk(Kind::Volume, name, model)),
                 ["iscsi", volume, logins, responses] => {
                     let (logins, responses) = (root.join(logins), root.join(responses));
                     all.iscsi = Some(Iscsi { volume: volume.into(), logins, responses });

@@ -13,6 +13,7 @@ use contents::Contents;
 use levee_harness::command::Ran;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 /// Each fixture, and its SHA-256.
 const FIXTURES: &[(&str, &str)] = &[
@@ -22,6 +23,8 @@ const FIXTURES: &[(&str, &str)] = &[
     ("0.2.0/killed.tar.xz", "8e9afcc375471a8fbd9e8f8b6780db8d61297dfefde33ceee5455102491ea627"),
     ("0.3.0/clean.tar.xz", "1f45a8b30442e785895aed8da7c247ca2d05d22608d92e08e8cad7ef46beb01e"),
     ("0.3.0/killed.tar.xz", "2ed9d291ff5d15dd8c3a9ab75a8171dd1adf8c51765bfcdd57fde54221c4350f"),
+    ("0.4.0/clean.tar.xz", "a9f929414630b1aa998c62c58f74eddccf57a7d15aa1ac566153ef7744896f54"),
+    ("0.4.0/killed.tar.xz", "969f9ae9964c7010103de46a2e4a2dd54d7fced8f00f26fa87bb9a5abb7a153c"),
 ];
 
 fn releases() -> PathBuf {
@@ -41,6 +44,7 @@ fn check_all_data(cluster: Cluster) {
 
     checks::attached_volumes(&cluster, &contents);
     checks::settings_and_tokens(&cluster, &contents);
+    checks::settings(&cluster, &contents.logged);
     let mut disks = contents.disks.clone();
     disks.extend(checks::undelete(&cluster, &contents));
     checks::verify_copies(&cluster);
@@ -83,6 +87,16 @@ fn release_0_1_0_killed() {
     opens_with_all_data("0.1.0/killed.tar.xz");
 }
 
+/// The delay grows in small steps, so that the kills hit every phase of the conversion.
+#[test]
+fn release_0_1_0_survives_kills_of_its_first_start() {
+    let cluster = Cluster::unpack(&releases().join("0.1.0/killed.tar.xz"));
+    for delay_ms in std::iter::successors(Some(0), |ms| Some(ms + 1 + ms / 4)).take_while(|ms| *ms < 1000) {
+        cluster.start_and_kill(Duration::from_millis(delay_ms));
+    }
+    check_all_data(cluster);
+}
+
 #[test]
 fn release_0_2_0_stopped_cleanly() {
     opens_with_all_data("0.2.0/clean.tar.xz");
@@ -111,6 +125,26 @@ fn release_0_3_0_stopped_cleanly_and_recovered() {
 #[test]
 fn release_0_3_0_killed_and_recovered() {
     recovers_from_its_metadata_backup("0.3.0/killed.tar.xz");
+}
+
+#[test]
+fn release_0_4_0_stopped_cleanly() {
+    opens_with_all_data("0.4.0/clean.tar.xz");
+}
+
+#[test]
+fn release_0_4_0_killed() {
+    opens_with_all_data("0.4.0/killed.tar.xz");
+}
+
+#[test]
+fn release_0_4_0_stopped_cleanly_and_recovered() {
+    recovers_from_its_metadata_backup("0.4.0/clean.tar.xz");
+}
+
+#[test]
+fn release_0_4_0_killed_and_recovered() {
+    recovers_from_its_metadata_backup("0.4.0/killed.tar.xz");
 }
 
 /// Redundancy must not hide a copy that today's programs cannot read.

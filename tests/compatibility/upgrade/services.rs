@@ -61,6 +61,7 @@ pub fn replication(primary: &Cluster, contents: &Contents) {
     let Some((group, unsent_bytes)) = &contents.group else { return };
     let standby = primary.standby();
     standby.up();
+    compare(&standby, &contents.standby);
     drill(&standby, group, "old", &contents.point);
 
     let show = || primary.ok(&["replication", "show", group]);

@@ -35,9 +35,10 @@ class Bucket:
     def request(self, method, path, body="", **headers):
         headers = {name.replace("_", "-"): value for name, value in headers.items()}
         headers["Authorization"] = "AWS4-HMAC-SHA256 Credential=test/20260101/us-east-1/s3/aws4_request"
-        headers["Content-MD5"] = base64.b64encode(hashlib.md5(body.encode()).digest()).decode()
+        body = body.encode() if isinstance(body, str) else body
+        headers["Content-MD5"] = base64.b64encode(hashlib.md5(body).digest()).decode()
         headers["Content-Type"] = "application/xml"
-        request = urllib.request.Request(self.url + path, body.encode() or None, headers, method=method)
+        request = urllib.request.Request(self.url + path, body or None, headers, method=method)
         with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request) as response:
             return response.headers, response.read().decode()
 
@@ -176,6 +177,24 @@ def test_object_lock_outlasts_keep_rules(cluster, bucket):
     bucket.retain(bucket.keys("backups/"), -1)
     one.levee("backup", "delete", newest, *REPOSITORY)
     assert old not in run_and_list()
+
+
+def test_object_lock_of_0_4_0(cluster, bucket, tmp_path):
+    archive = ROOT / "tests/compatibility/releases/0.4.0/clean.tar.xz"
+    succeed("tar", "-xJf", archive, "-C", tmp_path, "bucket", "retentions", "models/back@good", "models/back@bad")
+    for key, until in (line.split() for line in (tmp_path / "retentions").read_text().splitlines()):
+        retention = {"x_amz_object_lock_mode": "COMPLIANCE", "x_amz_object_lock_retain_until_date": until}
+        bucket.request("PUT", f"/{key}", (tmp_path / "bucket" / key).read_bytes(), **retention)
+
+    one = cluster("--nodes", "1", "--disk-size", "2G")
+    assert "Object Lock protects backup back@good until 2100" in refusal(
+        one, "backup", "delete", "back@good", *REPOSITORY
+    )
+    objects = bucket.keys("data/", "maps/")
+    assert (clean(one)["marked_objects"], bucket.keys("data/", "maps/")) == (0, objects)
+    for name in ("good", "bad"):
+        one.levee("backup", "restore", f"back@{name}", name, "--copies", "1", *REPOSITORY)
+        assert content_of(one, name) == (tmp_path / f"models/back@{name}").read_bytes()
 
 
 def test_stores_that_refuse_requests(cluster, bucket, monkeypatch):

@@ -53,8 +53,8 @@ fn replays_to_its_snapshot(release: &str) {
 }
 
 /// Unlike the files in `golden/`, these stay at the release's level, and `LEVEE_BLESS` does not write them.
-fn golden_commands_keep_their_effects(release: &str, level: u32) {
-    for prefix in ["", "pack-", "replication-", "iscsi-"] {
+fn golden_commands_keep_their_effects(release: &str, level: u32, prefixes: &[&str]) {
+    for prefix in prefixes {
         let name = |file: &str| format!("{release}-golden/{prefix}{file}.jsonl");
         let mut state = State::before_the_log();
         state.raise_level(level);
@@ -95,6 +95,16 @@ fn the_log_of_0_3_0_replays_to_its_snapshot() {
 }
 
 #[test]
+fn the_log_of_0_4_0_replays_to_its_snapshot() {
+    replays_to_its_snapshot("0.4.0");
+}
+
+#[test]
 fn the_golden_commands_of_0_3_0_keep_their_effects() {
-    golden_commands_keep_their_effects("0.3.0", 13);
+    golden_commands_keep_their_effects("0.3.0", 13, &["", "pack-", "replication-", "iscsi-"]);
+}
+
+#[test]
+fn the_golden_commands_of_0_4_0_keep_their_effects() {
+    golden_commands_keep_their_effects("0.4.0", 14, &["", "pack-", "replication-", "iscsi-", "repair-"]);
 }

@@ -1,4 +1,4 @@
-# For tests/compatibility/make-fixtures: what releases store from 0.3.0 on.
+# For tests/compatibility/make-fixtures: packs, the second site, iSCSI and the metadata backup.
 
 # Offsets from the base port. The clusters store these addresses; upgrade/services.rs uses the same.
 STANDBY_PORTS=50
@@ -27,7 +27,8 @@ stop_services() {
     services=()
 }
 
-# Only the first chunk has enough data for a pack. That holds two versions, and its successor has later writes.
+# Only the first chunk has enough data for a pack. That is merged once, holds three versions, and its successor has
+# later writes.
 make_packs() {
     start --nodes 4
     create cold 17M
@@ -36,9 +37,15 @@ make_packs() {
     write cold node-2 write:16K:16K discard:64K:8K zero:4M:4K
     run volume cold cold --code 2+2 --after 30d
     run volume pack cold --wait
+    write cold node-1 write:16K:8K write:128K:32K discard:$((8 * MIB + 65536)):64K
+    snapshot cold@merged
+    write cold node-2 write:144K:8K discard:4M:512K
+    run volume pack cold --wait
+    [ "$(cat "$CLUSTER_DIR"/log/*.log | grep -c 'packed; its successor')" = 2 ] || die 'the pack was not merged'
     write cold node-3 write:24K:16K discard:8M:8K write:$((12 * MIB + 512)):512
     record_data volume cold
     record_data snapshot cold@packed
+    record_data snapshot cold@merged
     record_setting 'volume show cold' /cold/packs 1
     record_setting 'volume show cold' /cold/max_fragments 4
 }
@@ -46,7 +53,7 @@ make_packs() {
 # The sites share their second recovery point, and the primary has 8 KiB of later writes.
 make_replication() {
     local volume id
-    at_standby start --base-port $((BASE_PORT + STANDBY_PORTS)) --nodes 1 --disk-size 16G
+    at_standby start --base-port $((BASE_PORT + STANDBY_PORTS)) --nodes 1 --disk-size 512M
     run replication certificates pki cluster 127.0.0.1
     run replication certificates pki standby 127.0.0.1
     start_service replicator "$REPLICATOR_PORT" --tls-certificates pki/cluster
