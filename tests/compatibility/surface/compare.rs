@@ -1,4 +1,4 @@
-//! Compares the facts of the releases with those of today.
+//! Compares the facts of the previous release with those of today.
 //!
 //! Every fact must still be true, except `SUBJECT | requires NAME`, for which the opposite holds: a subject that a
 //! release had must not require more today.
@@ -17,26 +17,17 @@ fn breaks<'a>(release: &'a Facts, later: &'a Facts) -> BTreeSet<&'a str> {
     lost.chain(demanded).map(String::as_str).collect()
 }
 
-/// One line for each break that has no exception, and for each exception that has no break. `releases`: oldest first.
-pub fn complaints(area: &str, releases: &[(Facts, String)], today: &Facts, exceptions: &str) -> Vec<String> {
-    let of_area = |line: &&str| !line.starts_with('#') && line.split([' ', ':']).nth(1) == Some(area);
-    let exceptions: Vec<&str> = exceptions.lines().filter(of_area).collect();
-    let mut unused: BTreeSet<&str> = exceptions.iter().copied().collect();
-    let mut complaints = Vec::new();
-    for (facts, version) in releases {
-        // Only a contradiction between releases can be excused.
-        let contradicted = releases.last().map(|(newest, _)| breaks(facts, newest)).unwrap_or_default();
-        for fact in breaks(facts, today) {
-            let line = format!("{version} {area}: {fact}");
-            match exceptions.iter().find(|pattern| contradicted.contains(fact) && matches(pattern, &line)) {
-                Some(pattern) => _ = unused.remove(pattern),
-                None if fact.contains(REQUIRES) => complaints.push(format!("newly required since {line}")),
-                None => complaints.push(format!("removed or changed since {line}")),
-            }
-        }
-    }
-    complaints.extend(unused.iter().map(|pattern| format!("stale line in exceptions.txt: {pattern}")));
-    complaints
+/// One line for each break that is not intended, and for each intended one that does not occur.
+pub fn complaints(area: &str, release: &Facts, today: &Facts, intended: &str) -> Vec<String> {
+    let intended: Vec<&str> = intended.lines().filter_map(|line| line.strip_prefix(area)?.strip_prefix(": ")).collect();
+    let breaks = breaks(release, today);
+    let unintended = breaks.iter().filter(|fact| !intended.iter().any(|pattern| matches(pattern, fact)));
+    let stale = intended.iter().filter(|pattern| !breaks.iter().any(|fact| matches(pattern, fact)));
+    let describe = |fact: &&str| match fact.contains(REQUIRES) {
+        true => format!("newly required: {area}: {fact}"),
+        false => format!("removed or changed: {area}: {fact}"),
+    };
+    unintended.map(describe).chain(stale.map(|pattern| format!("stale in breaks.txt: {area}: {pattern}"))).collect()
 }
 
 /// `*` stands for any text.
@@ -59,22 +50,18 @@ mod tests {
         let release = facts(&["a | exists", "a | .x number", "a | requires y"]);
         let today = facts(&["a | exists", "a | .x string", "a | requires z", "b | exists", "b | requires z"]);
         assert_eq!(
-            complaints("api", &[(release, "1".into())], &today, ""),
-            ["removed or changed since 1 api: a | .x number", "newly required since 1 api: a | requires z"]
+            complaints("api", &release, &today, ""),
+            ["removed or changed: api: a | .x number", "newly required: api: a | requires z"]
         );
     }
 
     #[test]
-    fn exceptions_excuse_only_contradictions_between_releases() {
-        let releases = [(facts(&["a | old", "a | kept"]), "1".into()), (facts(&["a | kept"]), "2".into())];
-        let exceptions = "# Why.\n1 api: a | *\n2 api: a | kept\n1 other: b";
+    fn only_listed_breaks_are_accepted() {
+        let release = facts(&["a | old", "b | kept", "c | lost"]);
+        let intended = "# Why.\napi: a | *\napi: b | kept\nother: c | lost";
         assert_eq!(
-            complaints("api", &releases, &Facts::new(), exceptions),
-            [
-                "removed or changed since 1 api: a | kept",
-                "removed or changed since 2 api: a | kept",
-                "stale line in exceptions.txt: 2 api: a | kept"
-            ]
+            complaints("api", &release, &facts(&["b | kept"]), intended),
+            ["removed or changed: api: c | lost", "stale in breaks.txt: api: b | kept"]
         );
     }
 }

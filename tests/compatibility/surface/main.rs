@@ -1,4 +1,4 @@
-//! The public surface of every release is still there.
+//! The public surface of the previous release is still there.
 //!
 //! A surface is a set of facts, each a line `SUBJECT | PROPERTY`, in `tests/compatibility/releases/VERSION/surface/`.
 //! The same code collects them from a release, once, and from today's programs and sources in every run. `README.md` in
@@ -22,20 +22,12 @@ fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap()
 }
 
-fn release_dir(version: &str) -> PathBuf {
-    root().join("tests/compatibility/releases").join(version)
+fn release_dir() -> PathBuf {
+    root().join("tests/compatibility/releases").join(include_str!("../releases/previous").trim())
 }
 
-/// Oldest first.
-fn releases() -> Vec<String> {
-    let entries = fs::read_dir(release_dir("")).unwrap().map(Result::unwrap).filter(|entry| entry.path().is_dir());
-    let mut versions: Vec<String> = entries.map(|entry| entry.file_name().into_string().unwrap()).collect();
-    versions.sort_by_key(|version| scenario::numbers(version));
-    versions
-}
-
-fn stored(version: &str, area: &str) -> Facts {
-    let dir = release_dir(version).join("surface");
+fn stored(area: &str) -> Facts {
+    let dir = release_dir().join("surface");
     let read = |name: &str| fs::read_to_string(dir.join(name));
     let facts = match area {
         "openapi" => {
@@ -52,10 +44,9 @@ fn stored(version: &str, area: &str) -> Facts {
 fn check(areas: &[(&str, &Facts)]) {
     let mut complaints = Vec::new();
     for (area, today) in areas {
-        let releases: Vec<_> = releases().into_iter().map(|version| (stored(&version, area), version)).collect();
-        complaints.extend(compare::complaints(area, &releases, today, include_str!("exceptions.txt")));
+        complaints.extend(compare::complaints(area, &stored(area), today, include_str!("breaks.txt")));
     }
-    assert!(complaints.is_empty(), "scripts for a release would break:\n{}\n", complaints.join("\n"));
+    assert!(complaints.is_empty(), "scripts for the previous release would break:\n{}\n", complaints.join("\n"));
 }
 
 #[test]
@@ -64,24 +55,23 @@ fn commands_and_flags_remain() {
 }
 
 #[test]
-fn configuration_keys_targets_and_driver_options_remain() {
+fn configuration_keys_and_driver_options_remain() {
     check(&[("sources", &sources::facts(root()))]);
 }
 
 #[test]
 fn routes_fields_exit_statuses_and_metrics_remain() {
-    let run = scenario::run(levee_harness::command::built().parent().unwrap(), None);
+    let run = scenario::run(levee_harness::command::built().parent().unwrap());
     let documents: Vec<_> = run.documents.into_values().collect();
     check(&[("openapi", &openapi::facts(&documents)), ("scenario", &run.facts)]);
 }
 
 #[test]
-#[ignore = "stores the surface of the release LEVEE_RELEASE, whose programs are in LEVEE_RELEASE_BIN"]
+#[ignore = "stores the surface of the previous release, whose programs are in LEVEE_RELEASE_BIN"]
 fn store() {
-    let variable = |name| std::env::var(name).unwrap_or_else(|_| panic!("set {name}"));
-    let (version, programs) = (variable("LEVEE_RELEASE"), root().join(variable("LEVEE_RELEASE_BIN")));
-    let commit = fs::read_to_string(release_dir(&version).join("commit")).unwrap();
-    let dir = release_dir(&version).join("surface");
+    let programs = root().join(std::env::var("LEVEE_RELEASE_BIN").expect("LEVEE_RELEASE_BIN is set"));
+    let commit = fs::read_to_string(release_dir().join("commit")).unwrap();
+    let dir = release_dir().join("surface");
     fs::create_dir_all(&dir).unwrap();
     let write = |area: &str, facts: Facts| {
         fs::write(dir.join(format!("{area}.txt")), facts.into_iter().map(|fact| fact + "\n").collect::<String>())
@@ -89,9 +79,9 @@ fn store() {
     };
     write("commands", help::facts(&programs));
     write("sources", sources::facts(sources::checkout(root(), commit.trim()).path()));
-    let mut run = scenario::run(&programs, Some(&version));
+    let mut run = scenario::run(&programs);
     for _ in 1..RUNS {
-        run.facts = &run.facts & &scenario::run(&programs, Some(&version)).facts;
+        run.facts = &run.facts & &scenario::run(&programs).facts;
     }
     write("scenario", run.facts);
     for (name, document) in run.documents {

@@ -7,7 +7,7 @@ use crate::compare::Facts;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// Below `/v1/`. Release 0.1.0 has everything in the first.
+/// Below `/v1/`.
 pub const DOCUMENTS: [&str; 2] = ["openapi.json", "openapi-daemons.json"];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -166,7 +166,7 @@ fn a_new_variant_requires_nothing_but_a_new_field_of_a_variant_does() {
         let content = json!({ "json": { "schema": { "oneOf": variants } } });
         facts(&[json!({ "paths": { "/a": { "post": { "requestBody": { "content": content } } } } })])
     };
-    let release = [(of(&[variant("old", "x")]), "1".to_string())];
+    let release = of(&[variant("old", "x")]);
     let complaints = |today: &[Value]| crate::compare::complaints("api", &release, &of(today), "").join("\n");
     assert_eq!(complaints(&[variant("old", "x"), variant("new", "y")]), "");
     assert!(complaints(&[variant("old", "y")]).contains("json.old | requires y"));
@@ -175,7 +175,7 @@ fn a_new_variant_requires_nothing_but_a_new_field_of_a_variant_does() {
         let properties = json!({ "kind": { "enum": [tag] }, field: {} });
         json!({ "properties": properties, "required": ["kind", field] })
     };
-    let release = [(of(&[inner("old", "x")]), "1".to_string())];
+    let release = of(&[inner("old", "x")]);
     let complaints = |today: &[Value]| crate::compare::complaints("api", &release, &of(today), "").join("\n");
     assert_eq!(complaints(&[inner("old", "x"), inner("new", "y")]), "");
     assert!(complaints(&[inner("old", "y"), inner("new", "x")]).contains("json.old | requires y"));

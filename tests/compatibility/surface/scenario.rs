@@ -35,34 +35,21 @@ pub struct Run {
     pub documents: BTreeMap<&'static str, Value>,
 }
 
-/// `release`: the version of the programs; none for today's.
-pub fn run(programs: &Path, release: Option<&str>) -> Run {
-    let cluster = Cluster::start(programs, release);
-    let document = |name| Some((name, cluster.meta().get(&format!("/v1/{name}")).ok()?));
-    let documents = openapi::DOCUMENTS.into_iter().filter_map(document).collect();
-    let (mut facts, mut since, mut loaded) = (Facts::new(), "0.0.0", None);
-    for line in include_str!("steps.txt").lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
-        if let Some(version) = line.strip_prefix("since ") {
-            since = version;
-            continue;
-        }
-        let (unable, step) = line.strip_prefix("not ").and_then(|rest| rest.split_once(": ")).unwrap_or(("", line));
-        if release.is_none_or(|version| version != unable && numbers(version) >= numbers(since)) {
-            loaded = step.strip_prefix("load ").or(loaded.filter(|_| step.contains(" until ")));
-            facts.extend(cluster.step(step, loaded));
-        }
+pub fn run(programs: &Path) -> Run {
+    let cluster = Cluster::start(programs);
+    let document = |name| (name, cluster.meta().get(&format!("/v1/{name}")).unwrap());
+    let documents = openapi::DOCUMENTS.into_iter().map(document).collect();
+    let (mut facts, mut loaded) = (Facts::new(), None);
+    for step in include_str!("steps.txt").lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        loaded = step.strip_prefix("load ").or(loaded.filter(|_| step.contains(" until ")));
+        facts.extend(cluster.step(step, loaded));
     }
     Run { facts, documents }
 }
 
-pub fn numbers(version: &str) -> Vec<u32> {
-    version.split('.').map(|number| number.parse().unwrap()).collect()
-}
-
 /// Dropping it kills the daemons and deletes the directory.
-struct Cluster<'a> {
+struct Cluster {
     levee: PathBuf,
-    release: Option<&'a str>,
     /// Commands run here. The cluster is in `levee-data`, their default.
     dir: PathBuf,
     ports: Ports,
@@ -79,28 +66,25 @@ fn destroy(levee: &Path, dir: &Path) {
     }
 }
 
-impl Drop for Cluster<'_> {
+impl Drop for Cluster {
     fn drop(&mut self) {
         destroy(&self.levee, &self.dir);
     }
 }
 
-impl<'a> Cluster<'a> {
-    fn start(programs: &Path, release: Option<&'a str>) -> Cluster<'a> {
+impl Cluster {
+    fn start(programs: &Path) -> Cluster {
         let levee = programs.join("levee");
         let ports = ports::reserve(|base| destroy(&levee, &dir_of(base)));
-        let cluster = Cluster { levee, release, dir: dir_of(ports.base), ports };
+        let cluster = Cluster { levee, dir: dir_of(ports.base), ports };
         fs::create_dir_all(cluster.dir.join("disks")).unwrap();
         fs::write(cluster.dir.join("data"), vec![7; 1 << 16]).unwrap();
         fs::write(cluster.dir.join("fleet.toml"), cluster.expand(FLEET)).unwrap();
-        let open = if release == Some("0.1.0") { "" } else { " --insecure --allow-format {dir}/disks" };
-        let up = format!("levee up --detach --nodes 2 --disk-size 8G --base-port {{port}}{open}");
-        let output = cluster.command(&up).output().unwrap();
+        let up = "levee up --detach --nodes 2 --disk-size 8G --base-port {port} --insecure --allow-format {dir}/disks";
+        let output = cluster.command(up).output().unwrap();
         assert!(output.status.success(), "{up}: {}", String::from_utf8_lossy(&output.stderr));
         // The leader enables features a moment after the nodes have joined.
-        if release.is_none_or(|version| numbers(version) >= numbers("0.3.0")) {
-            cluster.step("GET /v1/members until .features[] string", None);
-        }
+        cluster.step("GET /v1/members until .features[] string", None);
         cluster
     }
 
@@ -158,8 +142,6 @@ impl<'a> Cluster<'a> {
             };
         }
         command.args((!step.contains(" > ")).then_some("--json"));
-        // It asks for confirmations, but lacks the variable.
-        command.args((self.release == Some("0.2.0") && !step.starts_with("LEVEE_YES=")).then_some("--yes"));
         command
     }
 

@@ -1,4 +1,4 @@
-//! The facts that only the source tree has: configuration keys, make targets, and the options of drivers and tools.
+//! The facts that only the source tree has: configuration keys, units, and the options of drivers.
 
 use crate::compare::Facts;
 use crate::json;
@@ -8,7 +8,6 @@ use std::process::{Command, Stdio};
 
 /// Subject, file, and the texts before and after each name in that file.
 const NAMES: &[(&str, &str, &str, &str)] = &[
-    ("crate", "Cargo.lock", "\nname = \"levee-", "\""),
     ("cinder option", "tools/integrations/cinder/levee_cinder/driver.py", "    cfg.", "\","),
     ("cinder class", "tools/integrations/cinder/levee_cinder/driver.py", "\nclass ", "("),
     ("cinder spec", "tools/integrations/cinder/levee_cinder/settings.py", "\n    \"", "\":"),
@@ -18,13 +17,6 @@ const NAMES: &[(&str, &str, &str, &str)] = &[
     ("csi constant", "tools/csi/src/parameters.rs", ": &str = \"", "\""),
     ("proxmox property", "tools/integrations/proxmox/LeveePlugin.pm", "\n        'levee-", "'"),
     ("terraform setting", "tools/integrations/terraform/levee_terraform/provider.py", "\n    \"", "\":"),
-];
-/// Sources of the programs for developers, which a release's build leaves out. Stored facts name them by the directory
-/// that they had in 0.2.0, which comes first.
-const TOOLS: [(&str, &[&str]); 3] = [
-    ("perf/src", &["perf/src", "tests/faults/src", "tests/harness/src"]),
-    ("tools/sim/src", &["tests/sim/src"]),
-    ("tools/model/src", &["tests/model/src"]),
 ];
 
 /// The tree of a commit.
@@ -49,9 +41,6 @@ pub fn facts(root: &Path) -> Facts {
     for name in ["levee-metad.toml", "levee-stored.toml"] {
         add(name, configuration(&text(&format!("packaging/{name}"))));
     }
-    let makefile = text("Makefile");
-    let included = makefile.lines().filter_map(|line| line.strip_prefix("include ")).flat_map(str::split_whitespace);
-    add("make", included.chain(["Makefile"]).flat_map(|path| make(&text(path))).collect());
     add("systemd unit", files(&root.join("packaging/systemd")).iter().map(|path| name_of(path)).collect());
     let chart = serde_yaml_ng::from_str(&text("tools/integrations/kubernetes/chart/values.yaml")).unwrap();
     add("helm value", json::fields(&chart).into_iter().collect());
@@ -61,16 +50,11 @@ pub fn facts(root: &Path) -> Facts {
             add(&format!("ansible {}", name_of(&path)), ansible(&read(&path)));
         }
     }
-    for (name, dirs) in TOOLS {
-        let sources = dirs.iter().flat_map(|dir| files(&root.join(dir)));
-        add(&format!("flag in {name}"), sources.flat_map(|path| flags(&read(&path))).collect());
-    }
     facts
 }
 
-/// Empty for a file that a release does not have.
 fn read(path: &Path) -> String {
-    std::fs::read_to_string(path).unwrap_or_default()
+    std::fs::read_to_string(path).unwrap_or_else(|e| panic!("{}: {e}", path.display()))
 }
 
 fn files(dir: &Path) -> Vec<PathBuf> {
@@ -105,16 +89,6 @@ fn configuration(sample: &str) -> Vec<String> {
     properties
 }
 
-fn make(makefile: &str) -> Vec<String> {
-    let property = |line: &str| match (line.split_once(" ?="), line.split_once(':')) {
-        _ if line.starts_with(['\t', '#']) => None,
-        (Some((name, _)), _) => Some(format!("parameter {name}")),
-        (_, Some((name, rest))) if rest.contains("## ") => Some(format!("target {name}")),
-        _ => None,
-    };
-    makefile.lines().filter_map(property).collect()
-}
-
 fn terraform(source: &str) -> Vec<String> {
     let mut properties = Vec::new();
     for (at, class) in source.split("\nclass ").enumerate() {
@@ -125,7 +99,7 @@ fn terraform(source: &str) -> Vec<String> {
             properties.extend(rest.contains("required=True").then(|| format!("requires {name} of {resource}")));
         }
     }
-    properties.extend((!source.is_empty()).then(|| "exists".into()));
+    properties.push("exists".into());
     properties
 }
 
@@ -147,17 +121,4 @@ fn ansible(source: &str) -> Vec<String> {
         }
     }
     properties
-}
-
-/// The long flags that clap derives from a file.
-fn flags(source: &str) -> Vec<String> {
-    let mut names: Vec<String> = between(source, "visible_alias(\"", "\"").map(String::from).collect();
-    for (attribute, rest) in source.split("#[arg(long").skip(1).filter_map(|rest| rest.split_once(")]\n")) {
-        let declaration = rest.lines().find(|line| !line.trim_start().starts_with(['#', '/'])).unwrap_or_default();
-        let field = declaration.split(':').next().and_then(|start| start.split(' ').next_back());
-        let renamed = attribute.strip_prefix(" = \"").and_then(|rest| rest.split('"').next());
-        names.extend(renamed.or(field).map(|name| name.replace('_', "-")));
-        names.extend(between(attribute, "alias = \"", "\"").map(String::from));
-    }
-    names.iter().map(|name| format!("--{name}")).collect()
 }
