@@ -36,7 +36,7 @@ pub const FORMATS: &[Format] = &[
     Format {
         name: "disk",
         version: Constant("dataplane/core/src/store/superblock.rs", "FORMAT_VERSION"),
-        released: 2,
+        released: 3,
         roots: &[
             Binary("dataplane/core/src/store/"),
             Named("dataplane/core/src/store/superblock.rs", &["MAGIC", "POWER_SAFE_CACHE", "HAS_GROWN"]),
@@ -84,7 +84,7 @@ pub const FORMATS: &[Format] = &[
     Format {
         name: "meta",
         version: Constant("metaserver/state/src/machine/level.rs", "LEVEL"),
-        released: 13,
+        released: 14,
         roots: &[
             Named("metaserver/src/raft/batch.rs", &["Batch"]),
             Named(
@@ -154,13 +154,13 @@ pub const FORMATS: &[Format] = &[
     Format {
         name: "pack-index-copies",
         version: Fixed(1),
-        released: 0,
+        released: 1,
         roots: &[Named("dataplane/core/src/pack/header.rs", &["HAS_INDEX_COPIES"])],
     },
     Format {
         name: "replication",
         version: Constant("tools/replication/src/messages.rs", "FORMAT"),
-        released: 1,
+        released: 2,
         roots: &[
             Named("tools/replication/src/messages.rs", &["Message"]),
             Named("tools/services/src/replicator/link.rs", &["MAGIC", "HEADER"]),
