@@ -12,6 +12,8 @@ mod ports;
 mod receiver;
 mod sender;
 mod session;
+#[cfg(test)]
+mod tests;
 mod transfer;
 mod verify;
 

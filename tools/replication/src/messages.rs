@@ -4,9 +4,9 @@ use levee_proto::api::{Greeting, MissingVolume, Offer, ReplicationSettings, Site
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// The version of these messages. Those of version 2 go only to a site whose state or plan shows that it knows them.
+/// The version of these messages. Each site states its own in its [`SiteState`], and an older one is refused.
 pub const FORMAT: u32 = 2;
-/// The version that opens a connection. Release 0.3.0 refuses any other.
+/// The version that opens a connection. Every release accepts it, so that a refused site learns the reason.
 pub const OLDEST_FORMAT: u32 = 1;
 /// Data in one batch.
 pub const MAX_BATCH_BYTES: u64 = 2 << 20;

@@ -5,7 +5,7 @@ use crate::checksums::Scan;
 use crate::error::{Error, ErrorKind, Result};
 use crate::messages::{Batch, Message};
 use crate::ports::{Disk, Link, Site};
-use crate::session::{Session, next, one_line, unexpected, while_linked};
+use crate::session::{Session, check_protocol, next, one_line, unexpected, while_linked};
 use levee_probe::mutant;
 use levee_proto::api::{GroupProgress, MissingVolume, Offer, ReplicatorStep};
 use std::time::Duration;
@@ -18,12 +18,10 @@ const RECORD_PROGRESS: Duration = Duration::from_millis(250);
 pub async fn receive(site: &impl Site, link: &impl Link) -> Result<()> {
     let outcome = async {
         let Message::Hello(greeting) = next(link).await? else { return Err(unexpected()) };
-        let (id, node, has_protocol_2) = (greeting.group, site.node().into(), greeting.state.has_protocol_2());
+        check_protocol(&greeting.state, "sending")?;
+        let (id, node) = (greeting.group, site.node().into());
         match Session::begin(site, id, ReplicatorStep::Accept { node, greeting }).await? {
-            (Some(session), group) => {
-                let may_omit = has_protocol_2 && group.state.has_protocol_2();
-                session.run(while_linked(link, follow(&session, link, group, may_omit))).await
-            }
+            (Some(session), group) => session.run(while_linked(link, follow(&session, link, group))).await,
             (None, group) => link.send(Message::Welcome(group.state)).await,
         }
     };
@@ -34,13 +32,7 @@ pub async fn receive(site: &impl Site, link: &impl Link) -> Result<()> {
     outcome
 }
 
-/// `may_omit`: both sites can go on without a volume that this one cannot create.
-async fn follow<S: Site>(
-    session: &Session<'_, S>,
-    link: &impl Link,
-    group: GroupProgress,
-    may_omit: bool,
-) -> Result<()> {
+async fn follow<S: Site>(session: &Session<'_, S>, link: &impl Link, group: GroupProgress) -> Result<()> {
     // The last session may have committed a point, which then is the base.
     link.send(Message::Welcome(session.until_sealed(group).await?.state)).await?;
     let mut verified: Option<Writer<S::Disk>> = None;
@@ -56,7 +48,7 @@ async fn follow<S: Site>(
             }
             Message::Begin(offer) => {
                 drop(last);
-                receive_point(session, link, offer, may_omit).await?;
+                receive_point(session, link, offer).await?;
             }
             Message::Confirm { point, age_ms, settings } => {
                 let at_ms = time_before(session, age_ms).await?;
@@ -72,13 +64,8 @@ async fn time_before<S: Site>(session: &Session<'_, S>, age_ms: u64) -> Result<u
     Ok(session.step(ReplicatorStep::Look).await?.now_ms.saturating_sub(age_ms))
 }
 
-async fn receive_point<S: Site>(
-    session: &Session<'_, S>,
-    link: &impl Link,
-    mut offer: Offer,
-    may_omit: bool,
-) -> Result<()> {
-    let missing = match_volumes(session, &offer, may_omit).await?;
+async fn receive_point<S: Site>(session: &Session<'_, S>, link: &impl Link, mut offer: Offer) -> Result<()> {
+    let missing = match_volumes(session, &offer).await?;
     offer.volumes.retain(|volume| missing.iter().all(|missing| missing.key != volume.key));
     if let Some(reason) = missing.first().map(|first| first.reason.clone()) {
         link.send(Message::Missing(missing)).await?;
@@ -118,7 +105,7 @@ async fn receive_point<S: Site>(
 }
 
 /// Gives the standby the volumes of the offer, and no others. Returns those that it cannot create.
-async fn match_volumes<S: Site>(session: &Session<'_, S>, offer: &Offer, may_omit: bool) -> Result<Vec<MissingVolume>> {
+async fn match_volumes<S: Site>(session: &Session<'_, S>, offer: &Offer) -> Result<Vec<MissingVolume>> {
     let (group, mut missing) = (session.step(ReplicatorStep::Look).await?, Vec::new());
     for volume in group.volumes.iter().filter(|own| offer.volumes.iter().all(|offered| offered.key != own.key)) {
         session.step(ReplicatorStep::Dismiss { key: volume.key }).await?;
@@ -129,7 +116,7 @@ async fn match_volumes<S: Site>(session: &Session<'_, S>, offer: &Offer, may_omi
             continue;
         }
         match session.step(ReplicatorStep::Adopt { volume: offered.clone(), copies: offer.settings.copies }).await {
-            Err(error) if may_omit && own.is_none() && error.kind == ErrorKind::Refused => {
+            Err(error) if own.is_none() && error.kind == ErrorKind::Refused => {
                 // Commands in backquotes would be completed with the address of the site that shows them.
                 let (name, reason) = (offered.name.clone(), one_line(&error).replace('`', "\""));
                 missing.push(MissingVolume { key: offered.key, name, encrypted: offered.encrypted, reason });

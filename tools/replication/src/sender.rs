@@ -3,7 +3,7 @@
 use crate::error::{Error, ErrorKind, Result};
 use crate::messages::Message;
 use crate::ports::{Connector, Link, Site};
-use crate::session::{Session, next, unexpected, while_linked};
+use crate::session::{Session, check_protocol, next, unexpected, while_linked};
 use crate::transfer::transfer;
 use crate::verify::verify;
 use futures_lite::future::or;
@@ -43,6 +43,8 @@ async fn greet_and_send<S: Site>(
     if !group.state.role.sends() {
         return Ok(());
     }
+    // After `Heard`: this site must learn of a promotion even from a site that it refuses.
+    check_protocol(&peer, "receiving")?;
     check_follows(&peer, &group)?;
     let retry = Backoff::new(FIRST_RETRY, MAX_RETRY);
     let reminder = Backoff::new(FIRST_REMINDER, MAX_REMINDER);
@@ -56,7 +58,7 @@ async fn greet_and_send<S: Site>(
                 is_woken.set(true);
                 std::future::pending().await
             };
-            or(verify(session, &link, peer.has_protocol_2(), || is_woken.get() || site.now() >= due), woken).await?;
+            or(verify(session, &link, || is_woken.get() || site.now() >= due), woken).await?;
             if !is_woken.get() {
                 or(connector.woken(), site.sleep(due.saturating_sub(site.now()))).await;
             }

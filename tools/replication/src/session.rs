@@ -4,7 +4,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::messages::Message;
 use crate::ports::{Link, Site};
 use futures_lite::future::or;
-use levee_proto::api::{GroupProgress, MissingVolume, ReplicatorRequest, ReplicatorStep, SESSION_LEASE_MS};
+use levee_proto::api::{GroupProgress, MissingVolume, ReplicatorRequest, ReplicatorStep, SESSION_LEASE_MS, SiteState};
 use std::cell::Cell;
 use std::time::Duration;
 use uuid::Uuid;
@@ -106,6 +106,14 @@ pub async fn next(link: &impl Link) -> Result<Message> {
         }
         message => Ok(message),
     }
+}
+
+/// Refuses a site that is too old. Both sites may show the error, so it names the other one by its `role`.
+pub fn check_protocol(peer: &SiteState, role: &str) -> Result<()> {
+    if peer.has_protocol_2() {
+        return Ok(());
+    }
+    Err(Error::failed(format!("the {role} site is too old: upgrade its daemons and replicators to 0.4.0 or later")))
 }
 
 pub fn unexpected() -> Error {

@@ -11,7 +11,6 @@ use levee_proto::api::{GroupProgress, PointSnapshot, ReplicatorStep, SiteRole, V
 pub async fn verify<S: Site>(
     session: &Session<'_, S>,
     link: &impl Link,
-    has_protocol_2: bool,
     is_cycle_due: impl Fn() -> bool,
 ) -> Result<()> {
     let mut group = session.step(ReplicatorStep::Look).await?;
@@ -19,12 +18,11 @@ pub async fn verify<S: Site>(
         let Some(point) = group.delivered.and_then(|id| group.point(id)).cloned() else { break };
         let snapshot = point.snapshot(from.key).filter(|_| group.missing.iter().all(|it| it.key != from.key));
         group = match snapshot {
-            Some(snapshot) if has_protocol_2 => {
+            Some(snapshot) => {
                 session.step(ReplicatorStep::Read { point: point.id, keys: vec![from.key] }).await?;
                 compare(session, link, snapshot, from, &is_cycle_due).await?;
                 session.step(ReplicatorStep::Read { point: point.id, keys: Vec::new() }).await?
             }
-            Some(_) => skip(session, from, Error::failed("the other site cannot compare: upgrade it")).await?,
             None => {
                 let name = group.volumes.iter().find(|it| it.key == from.key).map_or("", |volume| &volume.name);
                 skip(session, from, Error::failed(format!("the standby has no copy of volume '{name}'"))).await?
