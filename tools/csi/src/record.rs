@@ -15,7 +15,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 const RECORDS: &str = "/run/levee-csi";
-/// Version 2 adds `iscsi_target`. A record without it is written as version 1, so that release 0.2.0 still reads it.
+/// Version 2 adds `iscsi_target`.
 const FORMAT: u32 = 2;
 
 /// An attachment to this host.
@@ -73,10 +73,9 @@ impl Record {
     }
 
     pub fn save(&self) -> Result<()> {
-        let version = if self.attached.iscsi_target.is_some() { FORMAT } else { 1 };
         let write = || {
             fs::DirBuilder::new().recursive(true).mode(0o700).create(RECORDS)?;
-            levee_file::replace(&file(&self.volume), &serde_json::to_vec(&levee_format::versioned(self, version))?)
+            levee_file::replace(&file(&self.volume), &serde_json::to_vec(&levee_format::versioned(self, FORMAT))?)
         };
         write().with_context(|| format!("cannot write to {RECORDS}"))
     }
