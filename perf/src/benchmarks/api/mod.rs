@@ -22,7 +22,6 @@ use std::time::Instant;
 
 /// What is measured.
 #[derive(Clone, Debug, Args)]
-#[command(mut_arg("base_port", |port| port.visible_alias("port")))]
 pub struct ApiOptions {
     #[command(flatten)]
     pub place: Place,

@@ -65,7 +65,7 @@ pub struct FuzzOptions {
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
     /// Seconds to send messages
-    #[arg(long, visible_alias = "seconds", default_value = "60", value_parser = seconds, value_name = "SECONDS")]
+    #[arg(long, default_value = "60", value_parser = seconds, value_name = "SECONDS")]
     pub time: Duration,
     /// Meta servers: 1, 3 or 5
     #[arg(long, default_value_t = 1)]
