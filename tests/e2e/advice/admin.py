@@ -106,7 +106,7 @@ class Admin:
 
     def recover_metadata(self, options="--no-added-nodes"):
         """Replaces the state of the only meta server with the backup."""
-        url = self.levee("meta list")["members"][0]["url"]
+        url = self.levee("meta list")["items"][0]["url"]
         self.levee("down meta-1 --kill")
         shutil.rmtree(self.directory / "meta-1")
         self.shell(

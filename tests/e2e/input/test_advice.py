@@ -20,7 +20,7 @@ def check_all_advice_is_understood(directory, closed_port):
 
 
 def check_advice_of_verify(cluster, directory):
-    access = {"LEVEE_CLUSTER": cluster.levee("meta", "list")["members"][0]["url"]}
+    access = {"LEVEE_CLUSTER": cluster.levee("meta", "list")["items"][0]["url"]}
     access["LEVEE_TOKEN_FILE"] = str(cluster.directory / "admin.token")
 
     def run(command):

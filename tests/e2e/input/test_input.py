@@ -169,7 +169,7 @@ def saved_variants(text):
 
 def check_files(cluster, directory):
     """Each option that names a text file reads it as editors save it, and names the file when it is something else."""
-    url = cluster.levee("meta", "list")["members"][0]["url"]
+    url = cluster.levee("meta", "list")["items"][0]["url"]
     token, ca = ((cluster.directory / name).read_text() for name in ("admin.token", "ca.pem"))
     run("levee", "backup", "init", "repository", "--key-file=key", cwd=directory).check_returncode()
     node = "name='a'\nmeta='https://127.0.0.1:1'\ndir='a'\nsockets='/run/a'\nadmin='127.0.0.1:1'\ndata='127.0.0.1:2'\n"

@@ -291,7 +291,7 @@ def test_iscsi_preemptions(site):
 
 
 def recover_meta_server(site, backup):
-    url = site.levee("meta", "list")["members"][0]["url"]
+    url = site.levee("meta", "list")["items"][0]["url"]
     site.levee("down", "meta-1", "--kill")
     directory = site.directory / "meta-1"
     shutil.rmtree(directory)

@@ -28,12 +28,8 @@ def conditions(_cluster, moment, seen):
 
 
 def findings(document):
-    """Of `levee doctor --json`, today's and earlier."""
-    document = document or {}
-    if "conditions" in document:
-        return document["conditions"]
-    worst = {"problems": "warning", "notes": "info"}
-    return [{"severity": severity, **one} for part, severity in worst.items() for one in document.get(part, [])]
+    """Of `levee doctor --json`."""
+    return [one for part in ("problems", "notes") for one in (document or {}).get(part, [])]
 
 
 def conditions_of(source, words, moment):
@@ -57,7 +53,7 @@ def promises(source, found, moment):
     """What is said to be done about a node, and is not."""
     for one in found:
         doing = " ".join(one.get("doing", []))
-        is_node, name = one["kind"] == "node", one.get("subject", one.get("name"))
+        is_node, name = one["kind"] == "node", one["subject"]
         if is_node and (moment.held or name in moment.maintained) and re.search(r"re-replicated to other nodes once", doing):
             why = "repair is held" if moment.held else "it is in maintenance"
             yield Line(source, f"says of node {name} '{doing}', but {why}")

@@ -104,30 +104,8 @@ RESTARTS = [
     Happened("volume", ANY, ANY), Happened("member", ANY, ANY),
 ]
 
-# What `levee doctor` said before there was `GET /v1/health`: its kind, what it says, and the same in today's words.
-EARLIER = [
-    ("meta-server", r"no leader", "member", "leaderless"), ("meta-server", r"does not answer", "member", "silent"),
-    ("meta-server", r"log entries behind", "member", "behind"), ("node", r"is down", "node", "down"),
-    ("node", r"partitioned", "node", "partitioned"), ("node", r"slow", "node", "slow"), ("node", r"flapping", "node", "flapping"),
-    ("node", r"has told what it holds", "node", "awaited"), ("disk", r"is dead", "disk", "dead"), ("disk", r"has failed", "disk", "failed"),
-    ("disk", r"is being drained", "disk", "draining"), ("disk", r"is drained", "disk", "drained"), ("disk", r"is full", "disk", "full"),
-    ("volume", r"is down", "volume", "down"), ("volume", r"cannot be served", "volume", "unserved"),
-    ("volume", r"not served yet", "volume", "opening"), ("volume", r"being repaired", "volume", "repairing"),
-    ("volume", r"of its chunks.* (wait|without a quorum)", "volume", "waiting"), ("volume", r"of its chunks", "repair", "degraded"),
-    ("volume", r"to put elsewhere", "repair", "leaving"), ("repair", r"is held", "repair", "held"),
-    ("repair", r"cannot be put elsewhere", "repair", "no-place"), ("maintenance", r"is in maintenance", "maintenance", "open"),
-    ("rebalance", r"is running", "rebalance", "running"),
-]
 
-
-def word_of(finding):
-    """A condition from `GET /v1/health`, or a finding of an earlier `levee doctor`."""
-    word = finding.get("word") or finding.get("condition")
-    if word:
-        return Word(finding["kind"], str(finding["subject"]), word, finding["severity"])
-    for kind, says, now, word in EARLIER:
-        if finding["kind"] == kind and re.search(says, finding["what"]):
-            whole = now in ("repair", "rebalance") or finding["name"] in ("the whole cluster", "all")
-            subject = "cluster" if whole else finding["name"]
-            return Word(now, subject, word, finding["severity"])
-    return Word(finding["kind"], str(finding["name"]), f"? ({finding['what']})", finding["severity"])
+def word_of(condition):
+    """A condition from `GET /v1/health`, or the labels of its metric."""
+    word = condition.get("word") or condition["condition"]
+    return Word(condition["kind"], str(condition["subject"]), word, condition["severity"])
