@@ -82,20 +82,6 @@ impl MetaClient {
         survey
     }
 
-    /// A client that asks only the leader, if that has answered the survey.
-    pub fn leader_only(&self, survey: &Survey) -> Option<MetaClient> {
-        let leader = survey.leader()?;
-        let member = survey.members.iter().find(|member| member.id == Some(leader) && member.answer.is_ok())?;
-        Some(MetaClient {
-            http: self.http.clone(),
-            has_token: self.has_token,
-            project: self.project.clone(),
-            urls: vec![member.url.clone()],
-            hint: self.hint.clone(),
-            preferred: None.into(),
-        })
-    }
-
     /// Makes the next request look for a server that answers.
     pub fn forget_server(&self) {
         self.preferred.set(None);

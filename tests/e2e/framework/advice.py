@@ -15,7 +15,7 @@ SOURCES = [
     ROOT / "metaserver/leader/src/work/lost_disks.rs",
     ROOT / "common/proto/src/api/recovery.rs",
     ROOT / "metaserver/state/src/machine/volume_users.rs",
-    *(ROOT / f"tools/cli/src/commands/{name}.rs" for name in ("doctor", "group", "version")),
+    *(ROOT / f"tools/cli/src/commands/{name}.rs" for name in ("doctor", "group")),
     SECURITY,
 ]
 

@@ -8,6 +8,7 @@
 mod http;
 
 use http::{Request, Response, serve};
+use levee_proto::api::RebalanceStatus;
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -17,6 +18,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+const EMPTY_LISTS: [&str; 4] = ["/v1/disks", "/v1/volumes", "/v1/replication-groups", "/v1/maintenance"];
 const UUID: &str = "6f0c3a52-3b1e-4b62-9d53-0f6a4b1c2d3e";
 
 fn main() -> ExitCode {
@@ -68,7 +70,8 @@ fn metad(args: &[String]) -> Result<(), String> {
     serve(listen(address)?, move |request: &Request| match (request.method.as_str(), request.target.as_str()) {
         ("GET", "/v1/cluster") => Response::json(
             200,
-            json!({"cluster": UUID, "member": id, "leader": 1, "members": [{"id": id, "url": url}], "applied": 1}),
+            json!({"cluster": UUID, "member": id, "leader": 1, "members": [{"id": id, "url": url}], "applied": 1,
+                   "version": env!("CARGO_PKG_VERSION")}),
         ),
         ("GET", "/v1/health") => {
             Response::json(200, json!({"healthy": true, "summary": "a few daemons that do nothing", "conditions": []}))
@@ -85,9 +88,14 @@ fn metad(args: &[String]) -> Result<(), String> {
         ("GET", target) if target.starts_with("/v1/nodes") => {
             Response::json(200, json!({"items": *nodes.lock().expect("no thread panics")}))
         }
-        ("GET", target) if target.starts_with("/v1/disks") || target.starts_with("/v1/volumes") => {
+        ("GET", target) if EMPTY_LISTS.iter().any(|list| target.starts_with(list)) => {
             Response::json(200, json!({"items": []}))
         }
+        ("GET", "/v1/capacity") => Response::json(
+            200,
+            json!({"limits": {}, "capacity": 0, "provisioned": 0, "used": 0, "reported": 0, "level": "fine"}),
+        ),
+        ("GET", "/v1/rebalance") => Response::json(200, json!(RebalanceStatus::default())),
         _ => Response::json(404, json!({})),
     });
     for_ever()

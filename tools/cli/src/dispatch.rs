@@ -5,10 +5,10 @@ use crate::cli::{
 };
 use crate::cluster;
 use crate::commands::{
-    attach, audit, backup, capacity, clones, cold, deprecated, diff, diff_stream, disk, disk_show, doctor, events,
-    fleet, freeze, image, image_mount, initiators, join, key, latency, lists, login, maintenance, map, marks, meta,
-    migrate, mount, node, placement, project, qemu, qos, rebalance, replace, replication, salvage, schedule, security,
-    serve, snapshot, status, storage, test_link, token, top, transfer, trash, verify, version, volume,
+    attach, audit, backup, capacity, clones, cold, diff, diff_stream, disk, disk_show, doctor, events, fleet, freeze,
+    image, image_mount, initiators, join, key, latency, lists, login, maintenance, map, marks, meta, migrate, mount,
+    node, placement, project, qemu, qos, rebalance, replace, replication, salvage, schedule, security, serve, snapshot,
+    status, storage, test_link, token, top, transfer, trash, verify, version, volume,
 };
 use crate::init;
 use crate::local;
@@ -22,11 +22,6 @@ use serde_json::json;
 
 pub async fn run(mut cli: Cli, out: &Output) -> anyhow::Result<()> {
     cli.global.project = cluster::project(&cli)?;
-    let amendment = if out.json { deprecated::fields(&cli).await? } else { None };
-    dispatch(cli, &out.amended(amendment)).await
-}
-
-async fn dispatch(cli: Cli, out: &Output) -> anyhow::Result<()> {
     let global = &cli.global;
     match &cli.command {
         Command::Up(args) => local::up::up(args, &cluster::local_dir(global), out).await,

@@ -57,8 +57,8 @@ impl Output {
     }
 
     /// The same output, but for what is done to its documents.
-    pub fn amended(&self, amendment: Option<Amendment>) -> Output {
-        Output { amendment, selection: self.selection.clone(), ..*self }
+    pub fn amended(&self, amendment: Amendment) -> Output {
+        Output { amendment: Some(amendment), selection: self.selection.clone(), ..*self }
     }
 
     /// Prints the command's result: `document` for programs, or what `text` makes for people.

@@ -56,7 +56,7 @@ fn passes(how: &Listing, columns: &Columns<'_>, row: &[String], ignore_case: boo
     })
 }
 
-/// A warning if the filters select nothing only because of the case of a name. Release 0.2.0 ignored it.
+/// A warning if the filters select nothing only because of the case of a name.
 pub fn case_warning<T>(how: &Listing, columns: &Columns<'_>, rows: &[(T, Vec<String>)]) -> Option<String> {
     let first = |ignore_case| rows.iter().find(|(_, row)| passes(how, columns, row, ignore_case));
     let (_, missed) = first(true).filter(|_| first(false).is_none())?;

@@ -1,8 +1,8 @@
 //! `levee cluster limits`: how much the cluster may promise and take, and how it stands.
 
 use crate::output::Output;
-use levee_api_client::{ClientError, MetaClient};
-use levee_proto::api::{CapacityInfo, ChangeLimits, ProblemKind, Room};
+use levee_api_client::MetaClient;
+use levee_proto::api::{CapacityInfo, ChangeLimits, Room};
 use levee_proto::units::{counted, show_ratio, show_size};
 
 pub async fn limits(meta: &MetaClient, change: Option<&ChangeLimits>, out: &Output) -> anyhow::Result<()> {
@@ -11,16 +11,6 @@ pub async fn limits(meta: &MetaClient, change: Option<&ChangeLimits>, out: &Outp
         None => meta.capacity().await?,
     };
     out.result(&info, || describe(&info))
-}
-
-/// Meta servers of an earlier version do not know; that is no reason to say nothing of everything else.
-pub async fn look(meta: &MetaClient) -> Result<Option<CapacityInfo>, ClientError> {
-    match meta.capacity().await {
-        Ok(info) => Ok(Some(info)),
-        Err(ClientError::Problem(problem)) if problem.kind == ProblemKind::NotFound => Ok(None),
-        Err(ClientError::Unexpected { .. }) => Ok(None),
-        Err(error) => Err(error),
-    }
 }
 
 fn describe(info: &CapacityInfo) -> String {

@@ -1,7 +1,7 @@
 //! `levee volume create --from`, `delete` of many volumes, `flatten` and `resize`.
 
 use super::volume::family;
-use super::{backup, loss};
+use super::{backup, loss, version};
 use crate::cli::Create;
 use crate::errors::{Found, Usage};
 use crate::output::Output;
@@ -62,11 +62,14 @@ pub async fn delete(
     purge: bool,
     out: &Output,
 ) -> anyhow::Result<()> {
+    let volumes: Vec<Family> = names.iter().map(|name| family(name, count, first)).collect::<Result<_, _>>()?;
+    if !purge {
+        // A meta server without a trash would delete for good.
+        version::check_server(&meta.cluster().await?)?;
+    }
     if let ([name], None) = (names, count) {
-        family(name, count, first)?;
         return super::volume::delete(meta, name, purge, out).await;
     }
-    let volumes: Vec<Family> = names.iter().map(|name| family(name, count, first)).collect::<Result<_, _>>()?;
     out.confirm(loss::volumes(meta, &volumes, purge)).await?;
     let deleted = meta.delete_volumes(&DeleteVolumes { volumes: volumes.clone() }, purge).await?;
     out.result(&deleted, || done(&volumes, &deleted))?;

@@ -1,7 +1,7 @@
 //! `levee doctor`: what is wrong, and what is being done about it.
 
+use super::group;
 use super::security::OPEN;
-use super::{group, version};
 use crate::errors::Found;
 use crate::output::Output;
 use levee_api_client::MetaClient;
@@ -23,11 +23,7 @@ struct Diagnosis<'h> {
 pub async fn doctor(meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
     let survey = meta.survey().await;
     let (health, secured) = match survey.leader() {
-        Some(_) => {
-            let mut health = group::told(meta, &survey).await?;
-            version::add_condition(meta, &survey, &mut health).await;
-            (health, Some(meta.is_secured().await?))
-        }
+        Some(_) => (group::health(meta, &survey).await?, Some(meta.is_secured().await?)),
         None => (group::without_leader(meta, &survey)?, None),
     };
     let (notes, problems): (Vec<_>, Vec<_>) = health.conditions.iter().partition(|c| c.severity == Severity::Info);

@@ -1,32 +1,17 @@
 //! The meta servers as the command line finds them: who answers, and what that means.
 
-use levee_api_client::{ClientError, MetaClient, Survey, Surveyed};
-use levee_proto::api::{Condition, ConditionWord, EventKind, Health, ProblemKind, Severity};
+use super::version;
+use levee_api_client::{MetaClient, Survey, Surveyed};
+use levee_proto::api::{Condition, ConditionWord, EventKind, Health, Severity};
 use levee_proto::units::show_time;
 
-/// What the leader says.
-pub async fn told(meta: &MetaClient, survey: &Survey) -> levee_api_client::Result<Health> {
-    let is_unknown = |error: &ClientError| error.is(ProblemKind::NotFound);
-    let mut health = meta.health().await;
-    // A follower of 0.1.0 does not forward a route that it does not know.
-    if let Some(leader) = meta.leader_only(survey).filter(|_| health.as_ref().is_err_and(is_unknown)) {
-        health = leader.health().await;
+/// The health as the leader reports it. One that is too old is refused, because it overlooks missing copies.
+pub async fn health(meta: &MetaClient, survey: &Survey) -> anyhow::Result<Health> {
+    let mut answers = survey.members.iter().filter_map(|member| member.answer.as_ref().ok());
+    if let Some(leader) = answers.find(|info| Some(info.member) == survey.leader()) {
+        version::check_server(leader)?;
     }
-    match health {
-        Err(error) if is_unknown(&error) => {
-            let what =
-                "version mismatch: the meta leader runs an earlier version, which cannot report the cluster's health";
-            let mut older = condition("cluster".into(), ConditionWord::Unfit, what.into());
-            older.doing = vec!["upgrade them first".into()];
-            Ok(Health {
-                healthy: false,
-                summary: "the health is unknown".into(),
-                conditions: vec![older],
-                ..Health::default()
-            })
-        }
-        health => health,
-    }
+    Ok(meta.health().await?)
 }
 
 /// Every condition, with what is done about it.

@@ -31,9 +31,7 @@ const NODES: Columns<'_> = Columns {
 };
 
 pub async fn nodes(meta: &MetaClient, how: &Listing, out: &Output) -> anyhow::Result<()> {
-    let mut nodes = meta.nodes().await?;
-    version::fill_in(meta, &mut nodes).await;
-    out.list(how, &nodes, &NODES, node_row, "No node has registered.")
+    out.list(how, &meta.nodes().await?, &NODES, node_row, "No node has registered.")
 }
 
 /// The list without versions.

@@ -20,8 +20,7 @@ pub fn allocated(volume: &VolumeInfo) -> u64 {
 }
 
 pub async fn volumes(meta: &MetaClient, families: &[Family], purge: bool) -> anyhow::Result<String> {
-    // Older meta servers have no trash.
-    let kept = if purge { 0 } else { meta.trash_policy().await.map_or(0, |policy| policy.retention_seconds) };
+    let kept = if purge { 0 } else { meta.trash_policy().await?.retention_seconds };
     let mut undo = match kept {
         0 => "That cannot be undone".into(),
         _ => format!("`levee volume undelete` can undo that for up to {}", show_time(kept)),

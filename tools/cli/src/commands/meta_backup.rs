@@ -5,7 +5,6 @@ use crate::cli;
 use crate::output::{Output, local};
 use anyhow::{Context, anyhow, bail, ensure};
 use levee_api_client::MetaClient;
-use levee_proto::api::ProblemKind;
 use levee_proto::meta_backup::{self, Origin};
 use levee_proto::units::show_size;
 use serde_json::json;
@@ -77,10 +76,7 @@ pub async fn fetch(args: &cli::FetchMetaBackup, out: &Output) -> anyhow::Result<
 }
 
 async fn download(meta: &MetaClient) -> anyhow::Result<(Origin, Vec<u8>)> {
-    let file = match meta.metadata_backup().await {
-        Err(error) if error.is(ProblemKind::NotFound) => bail!("metadata backups need meta servers of 0.3.0 or later"),
-        file => file?,
-    };
+    let file = meta.metadata_backup().await?;
     let (origin, _) = meta_backup::parse(&file).map_err(|why| anyhow!("the meta server's response {why}"))?;
     Ok((origin, file))
 }

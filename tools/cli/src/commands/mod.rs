@@ -6,7 +6,6 @@ pub mod backup;
 pub mod capacity;
 pub mod clones;
 pub mod cold;
-pub mod deprecated;
 pub mod diff;
 pub mod diff_stream;
 pub mod disk;

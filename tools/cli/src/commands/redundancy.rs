@@ -3,9 +3,8 @@
 
 use super::lists::node_name;
 use levee_api_client::MetaClient;
-use levee_proto::api::{ChunkReport, NodeInfo, VolumeInfo, VolumeRedundancy, VolumeReport};
+use levee_proto::api::{ChunkReport, NodeInfo, VolumeInfo, VolumeReport};
 use levee_proto::units::{counted, show_size};
-use serde::Serialize;
 use std::time::Duration;
 
 /// Chunks that are shown one by one to a person.
@@ -14,25 +13,20 @@ const MAX_SHOWN: usize = 8;
 const REPORT_TIME: Duration = Duration::from_secs(2);
 
 /// A chunk with fewer copies than it should have, and where in the volume it is.
-#[derive(Serialize)]
-pub struct Range {
-    pub chunk: u32,
+struct Range {
+    chunk: u32,
     /// The chunk's group covers these bytes of the volume.
-    pub from: u64,
-    pub to: u64,
+    from: u64,
+    to: u64,
     /// Which of each `of` stripes in there are the chunk's, counted from 1.
-    pub stripe: u32,
-    pub of: u32,
-    pub copies: u8,
-    pub wanted: u8,
+    stripe: u32,
+    of: u32,
+    copies: u8,
+    wanted: u8,
     /// Whether reads and writes are answered.
-    pub served: bool,
+    served: bool,
     /// The copies that are behind: where, and what is done about it.
-    pub behind: Vec<String>,
-}
-
-pub fn ranges(volume: &VolumeInfo, report: &VolumeReport, nodes: &[NodeInfo]) -> Vec<Range> {
-    report.degraded.iter().map(|chunk| range(volume, chunk, nodes)).collect()
+    behind: Vec<String>,
 }
 
 fn range(volume: &VolumeInfo, chunk: &ChunkReport, nodes: &[NodeInfo]) -> Range {
@@ -78,9 +72,8 @@ pub fn lines(volume: &VolumeInfo, report: &VolumeReport, nodes: &[NodeInfo]) -> 
         let count = report.leaving_replicas;
         lines.push(format!("{} to be moved to other disks", counted(count.into(), "copy", "copies")));
     }
-    let ranges = ranges(volume, report, nodes);
-    lines.extend(ranges.iter().take(MAX_SHOWN).map(Range::describe));
-    let shown = ranges.len().min(MAX_SHOWN);
+    lines.extend(report.degraded.iter().take(MAX_SHOWN).map(|chunk| range(volume, chunk, nodes).describe()));
+    let shown = report.degraded.len().min(MAX_SHOWN);
     let more = (report.degraded_chunks as usize).saturating_sub(shown);
     if more > 0 && shown > 0 {
         lines.push(format!("and {} more", counted(more as u64, "chunk", "chunks")));
@@ -88,20 +81,9 @@ pub fn lines(volume: &VolumeInfo, report: &VolumeReport, nodes: &[NodeInfo]) -> 
     lines
 }
 
-/// What the meta servers know of the volume's copies. Those before release 0.4.0 only pass on its gateway's report.
-pub fn of(volume: &VolumeInfo) -> Option<VolumeRedundancy> {
-    let reported = |report: &VolumeReport| VolumeRedundancy {
-        chunks: report.healthy_chunks.saturating_add(report.degraded_chunks),
-        degraded_chunks: report.degraded_chunks,
-        waiting_chunks: report.waiting_chunks,
-        ..VolumeRedundancy::default()
-    };
-    volume.redundancy.or_else(|| volume.attachment.as_ref()?.report.as_ref().map(reported))
-}
-
 /// How many chunks have how many copies, in one line.
 pub fn summary(volume: &VolumeInfo) -> Option<String> {
-    let known = of(volume).filter(|_| !volume.read_only)?;
+    let known = volume.redundancy.filter(|_| !volume.read_only)?;
     let report = volume.attachment.as_ref().and_then(|attachment| attachment.report.as_ref());
     let is_unconfirmed = known.unconfirmed || report.is_some_and(|report| report.outdated);
     let others = match is_unconfirmed {

@@ -2,13 +2,13 @@
 
 use super::{loss, marks, usage};
 use crate::cli::{Listing, Marks};
-use crate::errors::{self, Found};
+use crate::errors::Found;
 use crate::output::{Output, local};
 use crate::table::Columns;
 use levee_api_client::MetaClient;
-use levee_host::snapshots::{complete, joined, name_of, take};
+use levee_host::snapshots::{joined, name_of, take};
 use levee_mount::Frozen;
-use levee_proto::api::{CreateSnapshots, ProblemKind, SnapshotInfo, SnapshotName, SnapshotState, SnapshotUsage};
+use levee_proto::api::{CreateSnapshots, SnapshotInfo, SnapshotName, SnapshotState, SnapshotUsage};
 use levee_proto::units::{counted, show_size};
 use serde::Serialize;
 use serde_json::json;
@@ -134,7 +134,6 @@ fn state_word(state: SnapshotState) -> &'static str {
 pub async fn delete(meta: &MetaClient, names: &[SnapshotName], out: &Output) -> anyhow::Result<()> {
     out.confirm(loss::snapshots(meta, names)).await?;
     let (mut deleted, mut kept, mut refused) = (Vec::new(), Vec::new(), Vec::new());
-    let mut first_error = None;
     for name in names {
         match meta.delete_snapshot(name).await {
             Ok(was) => {
@@ -142,17 +141,10 @@ pub async fn delete(meta: &MetaClient, names: &[SnapshotName], out: &Output) -> 
                 kept.extend(was.filter(|s| s.state == SnapshotState::Deleting));
             }
             Err(error) if names.len() == 1 => return Err(error.into()),
-            Err(error) => {
-                refused.push(format!("{name}: {error}"));
-                first_error.get_or_insert(anyhow::Error::from(error));
-            }
+            Err(error) => refused.push(format!("{name}: {error}")),
         }
     }
-    let mut document = json!({ "deleted": deleted.len(), "kept_for_clones": kept, "refused": refused });
-    if let Some(error) = first_error {
-        // Scripts for release 0.1.0 look for this.
-        document["error"] = json!({ "kind": errors::kind(&error), "detail": error.to_string() });
-    }
+    let document = json!({ "deleted": deleted.len(), "kept_for_clones": kept, "refused": refused });
     out.result(&document, || {
         let mut lines: Vec<String> = deleted.iter().map(|name| format!("Snapshot {name} is deleted.")).collect();
         lines.extend(kept.iter().map(|s| {
@@ -180,14 +172,6 @@ pub async fn rollback(meta: &MetaClient, name: &SnapshotName, out: &Output) -> a
 }
 
 pub async fn check_rollback(meta: &MetaClient, name: &SnapshotName, out: &Output) -> anyhow::Result<()> {
-    match meta.check_rollback(name).await {
-        // Meta servers before 0.3.0 lack the route.
-        Err(error) if error.is(ProblemKind::NotFound) => {
-            complete(meta, name).await?;
-            anyhow::ensure!(!meta.volume(&name.volume).await?.protected, "volume '{}' is protected", name.volume);
-            out.note("levee: warning: these meta servers cannot check sizes and quotas before a rollback");
-        }
-        checked => checked?,
-    }
+    meta.check_rollback(name).await?;
     out.result(&json!({ "possible": true }), || format!("Volume {} can be rolled back to {name}.", name.volume))
 }

@@ -2,7 +2,6 @@
 
 use super::cold::PackTotals;
 use super::lists::node_table;
-use super::redundancy;
 use super::security::OPEN;
 use super::{capacity, group, replication};
 use crate::errors::Found;
@@ -33,22 +32,10 @@ struct Status<'a> {
     repair: RepairTotals,
     packs: PackTotals,
     replication: Vec<ReplicationGroup>,
-    /// Absent if the meta servers do not know.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    capacity: Option<CapacityInfo>,
+    capacity: CapacityInfo,
     health: Health,
-    /// Deprecated: `health` has these too.
-    waiting: Vec<Waiting>,
     maintenance: MaintenanceInfo,
     rebalance: RebalanceStatus,
-}
-
-/// What a served volume waits for.
-#[derive(Serialize)]
-struct Waiting {
-    volume: String,
-    node: String,
-    detail: String,
 }
 
 #[derive(Serialize)]
@@ -95,8 +82,8 @@ pub async fn status(meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
     let survey = meta.survey().await;
     let Some(leader) = survey.leader() else { return leaderless(meta, &survey, out) };
     let info = survey.best().expect("one of them has named the leader");
+    let health = group::health(meta, &survey).await?;
     let (nodes, disks, volumes) = (meta.nodes().await?, meta.disks().await?, meta.volumes().await?);
-    let health = group::told(meta, &survey).await?;
     let status = Status {
         cluster: info.cluster.to_string(),
         secured: meta.is_secured().await?,
@@ -105,15 +92,13 @@ pub async fn status(meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
         nodes: &nodes,
         disks: disk_totals(&disks),
         volumes: volume_totals(&volumes),
-        repair: repair_totals(&disks, &volumes, &health),
+        repair: repair_totals(&disks, &health),
         packs: PackTotals::of(&volumes),
         replication: replication::all(meta).await?,
-        capacity: capacity::look(meta).await?,
+        capacity: meta.capacity().await?,
         health,
-        waiting: volumes.iter().filter_map(waiting).collect(),
-        // Meta servers of an earlier version do not know.
-        maintenance: meta.maintenance().await.unwrap_or_default(),
-        rebalance: meta.rebalance_status().await.unwrap_or_default(),
+        maintenance: meta.maintenance().await?,
+        rebalance: meta.rebalance_status().await?,
     };
     out.result(&status, || describe(&status, out))
 }
@@ -135,12 +120,6 @@ fn member(asked: &Surveyed) -> Member {
     Member { id: asked.id, url: asked.url.clone(), answers: asked.answer.is_ok() }
 }
 
-fn waiting(volume: &VolumeInfo) -> Option<Waiting> {
-    let attachment = volume.attachment.as_ref()?;
-    let detail = attachment.report.as_ref()?.detail.clone()?;
-    Some(Waiting { volume: volume.name.clone(), node: attachment.node_name.clone(), detail })
-}
-
 fn disk_totals(disks: &[DiskInfo]) -> DiskTotals {
     disks.iter().fold(DiskTotals::default(), |sum, disk| DiskTotals {
         count: sum.count + 1,
@@ -156,22 +135,19 @@ fn volume_totals(volumes: &[VolumeInfo]) -> VolumeTotals {
             count: sum.count + 1,
             attached: sum.attached + usize::from(attachment::user(volume).is_some()),
             serving: sum.serving + usize::from(volume.status.starts_with("serving")),
-            degraded: sum.degraded + usize::from(redundancy::of(volume).is_some_and(|it| it.degraded_chunks > 0)),
+            degraded: sum.degraded + usize::from(volume.redundancy.is_some_and(|it| it.degraded_chunks > 0)),
             stalled: sum.stalled + usize::from(report.is_some_and(|r| r.stall.is_some())),
             size: sum.size.saturating_add(volume.size),
         }
     })
 }
 
-fn repair_totals(disks: &[DiskInfo], volumes: &[VolumeInfo], health: &Health) -> RepairTotals {
+fn repair_totals(disks: &[DiskInfo], health: &Health) -> RepairTotals {
     let count = |state| disks.iter().filter(|d| d.state == state).count();
-    let listed = || volumes.iter().filter_map(redundancy::of);
     let leaving = disks.iter().filter(|d| d.state != DiskState::InService).map(|d| d.replicas);
     RepairTotals {
-        degraded_chunks: health
-            .degraded_chunks
-            .unwrap_or_else(|| listed().map(|it| u64::from(it.degraded_chunks)).sum()),
-        waiting_chunks: health.waiting_chunks.unwrap_or_else(|| listed().map(|it| u64::from(it.waiting_chunks)).sum()),
+        degraded_chunks: health.degraded_chunks.unwrap_or(0),
+        waiting_chunks: health.waiting_chunks.unwrap_or(0),
         leaving_replicas: leaving.sum(),
         dead_disks: count(DiskState::Dead),
         draining_disks: count(DiskState::Draining),
@@ -213,16 +189,13 @@ fn describe(status: &Status<'_>, out: &Output) -> String {
         volumes.degraded,
         volumes.stalled,
     );
-    let room = status.capacity.as_ref().and_then(|capacity| capacity.room);
-    text.extend(room.map(|room| format!("Room          for {}\n", capacity::show_room(room))));
-    let classes = status.capacity.iter().flat_map(capacity::classes);
-    text.extend(classes.map(|(class, usage)| format!("{class:<14}{usage}\n")));
+    text.extend(status.capacity.room.map(|room| format!("Room          for {}\n", capacity::show_room(room))));
+    text.extend(capacity::classes(&status.capacity).map(|(class, usage)| format!("{class:<14}{usage}\n")));
     text.extend(status.packs.line());
     text.push_str(&replication::status_lines(&status.replication));
     text.extend((!status.secured).then(|| format!("Security      {OPEN}\n")));
     text.extend(repair_line(&status.repair));
-    let detail = status.capacity.as_ref().and_then(|capacity| capacity.detail.as_ref());
-    text.extend(detail.map(|detail| format!("Capacity      {detail}\n")));
+    text.extend(status.capacity.detail.as_ref().map(|detail| format!("Capacity      {detail}\n")));
     let is_note = |c: &&Condition| c.kind == EventKind::Capacity && c.severity == Severity::Info;
     for note in status.health.conditions.iter().filter(is_note).filter(|c| c.subject != "cluster") {
         text.push_str(&format!("Capacity      {}\n", note.text));

@@ -26,7 +26,8 @@ async fn wanted_identity(meta: &MetaClient, args: &SetVolume) -> Result<Option<B
         return Ok(None);
     }
     let current = meta.volume(&args.name).await?.identity;
-    let mut identity = current.context("these meta servers cannot set identifiers: upgrade them")?;
+    let mut identity =
+        current.with_context(|| format!("'{}' is read-only, and has no identifiers to set", args.name))?;
     if let Some(serial) = &args.serial {
         identity.serial.clone_from(serial);
     }

@@ -5,7 +5,7 @@ use crate::output::Output;
 use anyhow::ensure;
 use levee_api_client::MetaClient;
 use levee_host::nodes::find;
-use levee_proto::api::{FEATURE_DISK_2, LinkTest, TestLink, TransportTest};
+use levee_proto::api::{LinkTest, TestLink, TransportTest};
 use levee_proto::units::show_size;
 use std::collections::BTreeSet;
 
@@ -22,11 +22,6 @@ const RDMA_ADVICE: [(&str, &str); 6] = [
 pub async fn run(meta: &MetaClient, from: &str, to: &str, out: &Output) -> anyhow::Result<()> {
     let (from, to) = (find(meta, from).await?, find(meta, to).await?);
     ensure!(from.id != to.id, Usage("name two different nodes".into()));
-    for node in [&from, &to] {
-        // The feature came with the same release.
-        let is_old = node.software.as_ref().is_some_and(|software| !software.features.contains(FEATURE_DISK_2));
-        ensure!(!is_old, "node {} runs a release without link tests: upgrade it first", node.name);
-    }
     let mut tests = Vec::new();
     for from_core in one_core_per_host(&from.cores) {
         for to_core in one_core_per_host(&to.cores) {

@@ -4,6 +4,7 @@
 use crate::support::http::Response;
 use crate::support::script::*;
 use crate::support::{Ran, built, levee};
+use levee_proto::api::{MaintenanceInfo, RebalanceStatus};
 use serde_json::{Value, json};
 use std::os::unix::net::UnixListener;
 
@@ -71,13 +72,9 @@ fn lists_follow_their_pages() {
 }
 
 #[test]
-fn meta_servers_that_cannot_measure_still_list_volumes() {
-    let mut old = volume(Value::Null);
-    old["chunks"] = 4.into();
-    let server = Server::start([
-        ("GET /v1/volumes?limit=1000&images=true&space=true", problem(400, "invalid", "unknown parameter")),
-        ("GET /v1/volumes?limit=1000&images=true", ok(json!({"items": [old]}))),
-    ]);
+fn the_space_of_a_volume_is_unknown_until_it_is_measured() {
+    let page = ok(json!({"items": [volume(Value::Null)]}));
+    let server = Server::start([("GET /v1/volumes?limit=1000&images=true&space=true", page)]);
     let text = server.run(&["volume", "list"]).expect(0).stdout;
     assert!(text.contains("unknown"), "{text}");
 }
@@ -94,10 +91,10 @@ fn a_list_without_end_is_given_up() {
 
 #[test]
 fn refusals_are_shown_in_the_servers_words() {
-    let server = Server::start([(
-        "DELETE /v1/volumes/vm1",
-        problem(409, "conflict", "volume vm1 is attached to node-1: detach it first"),
-    )]);
+    let server = Server::start([
+        leader(),
+        ("DELETE /v1/volumes/vm1", problem(409, "conflict", "volume vm1 is attached to node-1: detach it first")),
+    ]);
     let ran = server.run(&["volume", "delete", "vm1", "--json"]).expect(1);
     assert_eq!(ran.stderr, "levee: volume vm1 is attached to node-1: detach it first\n");
     assert_eq!(ran.json()["error"]["kind"], "conflict");
@@ -106,12 +103,13 @@ fn refusals_are_shown_in_the_servers_words() {
 #[test]
 fn an_election_is_waited_for() {
     let server = Server::start([
+        leader(),
         ("DELETE /v1/volumes/vm1", problem(503, "unavailable", "no leader")),
         ("DELETE /v1/volumes/vm1", Response { status: 204, content_type: "text/plain", body: String::new() }),
     ]);
     let ran = server.run(&["volume", "delete", "vm1", "--json"]).expect(0);
     assert_eq!(ran.json(), json!({"volume": "vm1", "deleted": true}));
-    assert_eq!(server.asked().len(), 2);
+    assert_eq!(server.asked()[1..], ["DELETE /v1/volumes/vm1"; 2]);
 }
 
 #[test]
@@ -131,11 +129,12 @@ fn a_repeated_request_that_finds_its_work_done_has_succeeded() {
     assert_eq!(ran.stderr, "levee: volume vm1 exists\n");
 
     let server = Server::start([
+        leader(),
         ("DELETE /v1/volumes/vm1", problem(503, "unavailable", "choosing a leader")),
         ("DELETE /v1/volumes/vm1", problem(404, "not-found", "no volume vm1")),
     ]);
     server.run(&["volume", "delete", "vm1"]).expect(0);
-    let server = Server::start([("DELETE /v1/volumes/vm1", problem(404, "not-found", "no volume vm1"))]);
+    let server = Server::start([leader(), ("DELETE /v1/volumes/vm1", problem(404, "not-found", "no volume vm1"))]);
     server.run(&["volume", "delete", "vm1"]).expect(1);
 }
 
@@ -284,13 +283,18 @@ fn status_nodes_and_disks_are_shown() {
     let disk = json!({"id": 1, "uuid": UUID, "node": 1, "path": "/d", "capacity": 1u64 << 34, "used": 1u64 << 30,
                       "shards": 1, "replicas": 12});
     let members = json!([{"id": 1, "url": "http://127.0.0.1:2"}, {"id": 2, "url": dead_url()}]);
+    let cluster = json!({"cluster": UUID, "member": 1, "leader": 1, "members": members, "applied": 9,
+                         "version": VERSION});
+    let capacity = json!({"limits": {}, "capacity": 0, "provisioned": 0, "used": 0, "reported": 0, "level": "fine"});
     let server = Server::start([
-        ("GET /v1/cluster", ok(json!({"cluster": UUID, "member": 1, "leader": 1, "members": members, "applied": 9}))),
+        ("GET /v1/cluster", ok(cluster)),
         ("GET /v1/health", ok(json!({"healthy": true, "summary": "all", "conditions": []}))),
         ("GET /v1/nodes?limit=1000", ok(json!({"items": [node(1, "http://127.0.0.1:1")]}))),
         ("GET /v1/disks?limit=1000", ok(json!({"items": [disk]}))),
-        ("GET /v1/replication-groups?limit=1000", problem(404, "not-found", "there is nothing at this path")),
-        ("GET /v1/capacity", problem(404, "not-found", "there is nothing at /v1/capacity")),
+        ("GET /v1/replication-groups?limit=1000", ok(json!({"items": []}))),
+        ("GET /v1/capacity", ok(capacity)),
+        ("GET /v1/maintenance", ok(json!(MaintenanceInfo::default()))),
+        ("GET /v1/rebalance", ok(json!(RebalanceStatus::default()))),
         (
             "GET /v1/volumes?limit=1000&images=true",
             ok(json!({"items": [volume(attachment(report("serving", None, None)))]})),

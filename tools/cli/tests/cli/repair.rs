@@ -1,7 +1,7 @@
 //! What operators see and do about disks and copies: against a meta server that answers as told.
 
 use crate::support::script::*;
-use levee_proto::api::ConditionWord;
+use levee_proto::api::{ConditionWord, VolumeRedundancy};
 use serde_json::{Value, json};
 
 const GIB: u64 = 1 << 30;
@@ -25,7 +25,6 @@ fn capacity(level: &str, detail: Value) -> Value {
 
 /// A cluster of one meta server, as `/v1/cluster` and the lists show it.
 struct Seen {
-    leader: Value,
     nodes: Vec<Value>,
     disks: Vec<Value>,
     volumes: Vec<Value>,
@@ -36,7 +35,6 @@ struct Seen {
 impl Seen {
     fn well() -> Seen {
         Seen {
-            leader: json!(1),
             nodes: (1..=3).map(|id| node(id, "http://127.0.0.1:1")).collect(),
             disks: (1..=3).map(|id| disk(id, "in-service", 4, None)).collect(),
             volumes: vec![volume(attachment(report("serving", Some("/run/vm1.sock"), None)))],
@@ -46,11 +44,12 @@ impl Seen {
     }
 
     fn server(&self) -> Server {
-        let cluster = json!({"cluster": UUID, "member": 1, "leader": self.leader, "members": [], "applied": 5000});
         let healthy = self.conditions.iter().all(|c| c["severity"] == "info");
-        let health = json!({"healthy": healthy, "summary": "3 of 3 nodes up", "conditions": self.conditions});
+        let redundancy = &self.volumes[0]["redundancy"];
+        let health = json!({"healthy": healthy, "summary": "3 of 3 nodes up", "conditions": self.conditions,
+            "degraded_chunks": redundancy["degraded_chunks"], "waiting_chunks": redundancy["waiting_chunks"]});
         Server::start([
-            ("GET /v1/cluster", ok(cluster)),
+            leader(),
             ("GET /v1/health", ok(health)),
             ("GET /v1/nodes?limit=1000", ok(json!({"items": self.nodes}))),
             ("GET /v1/disks?limit=1000", ok(json!({"items": self.disks}))),
@@ -187,6 +186,8 @@ fn measure_asks_the_gateway_although_its_last_report_has_waiting_chunks() {
 fn ranges_below_their_copies_are_named_with_their_volume() {
     let mut seen = Seen::well();
     seen.volumes = vec![volume(attachment(degraded()))];
+    seen.volumes[0]["redundancy"] =
+        json!(VolumeRedundancy { chunks: 4, degraded_chunks: 2, waiting_chunks: 1, ..VolumeRedundancy::default() });
     let server = seen.server();
     let shown = server.run(&["volume", "show", "vm1"]).expect(0).stdout;
     for words in [
@@ -294,20 +295,21 @@ fn disks_are_drained_taken_back_and_given_up() {
     assert!(text.contains("draining") && text.contains("SMART"), "{text}");
 }
 
-/// A follower of 0.1.0 does not know the route, and does not forward the request.
+/// Such servers overlook missing copies, and the first ones have no trash.
 #[test]
-fn the_health_comes_from_the_leader_if_a_follower_is_older() {
-    let cluster = |member: u64, members: Value| {
-        ok(json!({"cluster": UUID, "member": member, "leader": 1, "members": members, "applied": member}))
-    };
-    let health = json!({"healthy": true, "summary": "as the leader says", "conditions": []});
-    let leader = Server::start([("GET /v1/cluster", cluster(1, json!([]))), ("GET /v1/health", ok(health))]);
-    let unknown = || ("GET /v1/health", problem(404, "not-found", "there is nothing at /v1/health"));
-    let follower = Server::start([("GET /v1/cluster", cluster(2, json!([{"id": 1, "url": leader.url}]))), unknown()]);
-    let text = follower.run(&["doctor"]).stdout;
-    assert!(text.contains("as the leader says"), "{text}");
-
-    let old_leader = Server::start([("GET /v1/cluster", cluster(1, json!([]))), unknown()]);
-    let text = old_leader.run(&["doctor"]).expect(1).stdout;
-    assert!(text.contains("the meta leader runs an earlier version"), "{text}");
+fn meta_servers_that_are_too_old_are_refused() {
+    for version in [None, Some("0.1.0"), Some("0.3.0")] {
+        let server = Server::start([leader_of(version)]);
+        for command in [&["status"][..], &["doctor"], &["volume", "delete", "vm1"], &["volume", "delete", "a", "b"]] {
+            let ran = server.run(command).expect(1);
+            assert!(ran.stderr.contains("meta server 1 is too old"), "{}", ran.stderr);
+        }
+        assert!(server.asked().iter().all(|line| line == "GET /v1/cluster"), "{:?}", server.asked());
+        let listed = server.run(&["version", "--json"]).expect(0).json();
+        assert_eq!(listed[1], json!({"name": "meta server 1", "version": version, "commit": null}));
+    }
+    for version in ["0.4.0", "0.10.1", "1.0.0-rc.1"] {
+        let server = Server::start([leader_of(Some(version)), ("DELETE /v1/volumes/vm1", ok(Value::Null))]);
+        server.run(&["volume", "delete", "vm1"]).expect(0);
+    }
 }

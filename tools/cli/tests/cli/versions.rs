@@ -149,6 +149,7 @@ fn clones_are_made_one_by_one_or_by_the_thousand() {
 fn many_volumes_are_deleted_and_refusals_are_named() {
     let deletions = "POST /v1/deletions";
     let server = Server::start([
+        leader(),
         (deletions, ok(json!({"deleted": 1000, "refused": [], "refusals": 0}))),
         ("DELETE /v1/volumes/vm1", Response { status: 204, content_type: "text/plain", body: String::new() }),
     ]);
@@ -158,7 +159,7 @@ fn many_volumes_are_deleted_and_refusals_are_named() {
     assert_eq!(body(&server, deletions), json!({"volumes": [{"name": "desk", "count": 1000, "first": 1}]}));
 
     let refused = json!([{"volume": "vm2", "kind": "conflict", "detail": "volume 'vm2' is attached to node 'n1'"}]);
-    let server = Server::start([(deletions, ok(json!({"deleted": 1, "refused": refused, "refusals": 1})))]);
+    let server = Server::start([leader(), (deletions, ok(json!({"deleted": 1, "refused": refused, "refusals": 1})))]);
     let ran = server.run(&["volume", "delete", "vm1", "vm2", "--json"]).expect(1);
     assert_eq!(ran.json()["refused"][0]["volume"], "vm2");
     assert!(ran.stderr.contains("1 volume was not deleted: volume 'vm2' is attached"), "{}", ran.stderr);

@@ -10,9 +10,7 @@ use levee_host::progress::Update;
 use levee_host::signals::Signals;
 use levee_host::temporary_attach::Borrow;
 use levee_host::{diff, snapshots, transfer};
-use levee_proto::api::{
-    ByteRange, DiffVolume, JobKind, SnapshotInfo, SnapshotName, VolumeInfo, snapshot_uuid, volume_uuid,
-};
+use levee_proto::api::{ByteRange, DiffVolume, JobKind, SnapshotInfo, SnapshotName, VolumeInfo, volume_uuid};
 use levee_proto::units::show_size;
 use serde::Serialize;
 use tokio::sync::mpsc::{Sender, channel};
@@ -83,7 +81,7 @@ pub async fn make(
         size: snapshot.size,
         created_ms: snapshot.created_ms,
         volume_uuid: Some(volume_uuid(cluster, volume.id)),
-        snapshot_uuid: Some(snapshot_uuid(cluster, volume.id, snapshot.version, snapshot.created_ms)),
+        snapshot_uuid: snapshot.uuid,
     };
     let (mut since, mut parts) = (None, None);
     let Inventory { backups, unreadable } = if full { Inventory::default() } else { repository.inventory().await? };

@@ -27,7 +27,7 @@ pub struct Settings {
     /// The volume's limits beyond those of its type.
     pub own_limits: IoPolicy,
     pub project: ProjectSettings,
-    /// Absent in the backups of releases up to 0.3.0, which ignore it.
+    /// Absent in the backups of releases up to 0.3.0.
     pub identity: Option<Box<DiskIdentity>>,
 }
 

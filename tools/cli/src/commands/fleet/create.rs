@@ -49,7 +49,7 @@ pub async fn create(
         out.note(&format!("levee: the volume goes to cluster {chosen} (--cluster {})", urls.join(",")));
     }
     let meta = meta.in_project(scope.0.map(String::from));
-    let out = &out.amended(Some(Box::new(move |document| document["cluster"] = chosen.clone().into())));
+    let out = &out.amended(Box::new(move |document| document["cluster"] = chosen.clone().into()));
     match &args.from {
         Some(from) => clones::create(&meta, args, from, out).await,
         None => volume::create(&meta, args, out).await,

@@ -15,11 +15,10 @@ const MAX_SHOWN: usize = 10;
 const COLUMNS: Columns<'_> =
     Columns { always: &["GROUP", "ROLE", "VOLUMES", "LAG", "INTERVAL", "STATE"], wide: &["TERM", "PEERS", "SENT"] };
 
-/// All groups; none if the meta servers are too old to have any, or the token may not see them.
+/// All groups; none if the token may not see them.
 pub async fn all(meta: &MetaClient) -> Result<Vec<ReplicationGroup>, ClientError> {
     match meta.replication_groups().await {
-        Err(error) if error.is(ProblemKind::NotFound) || error.is(ProblemKind::Forbidden) => Ok(Vec::new()),
-        Err(ClientError::Unexpected { .. }) => Ok(Vec::new()),
+        Err(error) if error.is(ProblemKind::Forbidden) => Ok(Vec::new()),
         groups => groups,
     }
 }

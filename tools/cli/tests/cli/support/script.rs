@@ -8,6 +8,7 @@ use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 
 pub const UUID: &str = "6f0c3a52-3b1e-4b62-9d53-0f6a4b1c2d3e";
+pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Answers to `METHOD /path?query`; the last of several is repeated.
 type Script = BTreeMap<String, Vec<Response>>;
@@ -69,6 +70,16 @@ fn copy(response: &Response) -> Response {
 
 pub fn ok(body: Value) -> Response {
     Response::json(200, body)
+}
+
+/// `GET /v1/cluster` of a leader that runs this version.
+pub fn leader_of(version: Option<&str>) -> (&'static str, Response) {
+    let info = json!({"cluster": UUID, "member": 1, "leader": 1, "members": [], "applied": 1, "version": version});
+    ("GET /v1/cluster", ok(info))
+}
+
+pub fn leader() -> (&'static str, Response) {
+    leader_of(Some(VERSION))
 }
 
 pub fn events(lines: &[Value]) -> Response {
