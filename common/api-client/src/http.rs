@@ -62,7 +62,7 @@ pub(super) fn answered(url: &str, failure: Failure) -> ClientError {
     }
 }
 
-/// The URL of a request within a project. Servers that know no projects refuse the parameter, which is the safe answer.
+/// The URL of a request within a project.
 pub(super) fn within(url: String, project: Option<&str>) -> String {
     match project {
         Some(project) => format!("{url}{}project={project}", if url.contains('?') { '&' } else { '?' }),

@@ -1,7 +1,7 @@
 //! The marks of imports and exports on their volumes.
 
-use crate::{ClientError, MetaClient, Result};
-use levee_proto::api::{BeginJob, ProblemKind, VolumeInfo};
+use crate::{MetaClient, Result};
+use levee_proto::api::{BeginJob, VolumeInfo};
 use reqwest::Method;
 use uuid::Uuid;
 
@@ -14,13 +14,7 @@ impl MetaClient {
     /// The same, unless the volume's unfinished import is not `replaces`.
     pub async fn begin_import(&self, volume: &str, request: &BeginJob, replaces: Option<Uuid>) -> Result<VolumeInfo> {
         let path = format!("/v1/volumes/{volume}/job?replaces={}", replaces.unwrap_or_default());
-        match self.call(Method::POST, &path, Some(request)).await {
-            // Meta servers before 0.4.0 refuse the parameter.
-            Err(error) if error.is(ProblemKind::Invalid) => {}
-            begun => return begun,
-        }
-        self.volume(volume).await?.check_unfinished_import(replaces).map_err(ClientError::Problem)?;
-        self.begin_job(volume, request).await
+        self.call(Method::POST, &path, Some(request)).await
     }
 
     pub async fn end_job(&self, volume: &str, id: Uuid) -> Result<()> {

@@ -124,7 +124,7 @@ impl MetaClient {
 
     /// The same with their `space`.
     pub async fn measured_volumes(&self) -> Result<Vec<VolumeInfo>> {
-        self.list_measured("/v1/volumes", "images=true").await
+        self.list_with("/v1/volumes", "images=true&space=true").await
     }
 
     pub async fn volume(&self, name: &str) -> Result<VolumeInfo> {
@@ -156,14 +156,7 @@ impl MetaClient {
     }
 
     pub async fn attach(&self, name: &str, request: &AttachVolume) -> Result<VolumeInfo> {
-        let path = format!("/v1/volumes/{name}/attach");
-        match self.call(Method::POST, &path, Some(request)).await {
-            // Older meta servers do not know the field.
-            Err(error) if request.session && error.is(ProblemKind::Invalid) => {
-                self.call(Method::POST, &path, Some(&AttachVolume { session: false, ..request.clone() })).await
-            }
-            attached => attached,
-        }
+        self.call(Method::POST, &format!("/v1/volumes/{name}/attach"), Some(request)).await
     }
 
     pub async fn resume(&self, name: &str, request: &ResumeVolume) -> Result<VolumeInfo> {
@@ -185,13 +178,10 @@ impl MetaClient {
         self.call(Method::POST, &format!("/v1/volumes/{name}/detach{query}"), None::<&()>).await
     }
 
-    /// Detaches only an attachment of `tenure`. Older meta servers cannot compare it, so the caller must have done so.
+    /// Detaches only an attachment of `tenure`.
     pub async fn detach_tenure(&self, name: &str, tenure: u64, unless_kept: bool, force: bool) -> Result<VolumeInfo> {
         let path = format!("/v1/volumes/{name}/detach?tenure={tenure}&unless_kept={unless_kept}&force={force}");
-        match self.call(Method::POST, &path, None::<&()>).await {
-            Err(error) if error.is(ProblemKind::Invalid) => self.detach(name, force).await,
-            detached => detached,
-        }
+        self.call(Method::POST, &path, None::<&()>).await
     }
 
     /// Detaches a volume that nobody uses any more: the daemon may not have told yet that its last user is gone.
@@ -249,14 +239,6 @@ impl MetaClient {
     /// `query` narrows the list; empty, or `NAME=VALUE` in the form that goes into a URL.
     async fn list_with<T: DeserializeOwned>(&self, path: &str, query: &str) -> Result<Vec<T>> {
         self.list_after(path, query, None).await
-    }
-
-    /// Meta servers before 0.4.0 refuse the parameter.
-    async fn list_measured<T: DeserializeOwned>(&self, path: &str, query: &str) -> Result<Vec<T>> {
-        match self.list_with(path, format!("{query}&space=true").trim_start_matches('&')).await {
-            Err(error) if error.is(ProblemKind::Invalid) => self.list_with(path, query).await,
-            items => items,
-        }
     }
 
     async fn list_after<T: DeserializeOwned>(

@@ -8,8 +8,8 @@ impl MetaClient {
     /// `purge`: it does not go to the trash.
     pub async fn delete_volume(&self, name: &str, purge: bool) -> Result<()> {
         let mut repeated = false;
-        let path = format!("/v1/volumes/{name}");
-        match self.send_deletion(Method::DELETE, &path, None, purge, &mut repeated).await {
+        let path = format!("/v1/volumes/{name}{}", purge_query(purge));
+        match self.send_noting(Method::DELETE, &path, None::<&()>, &mut repeated).await {
             Err(error) if repeated && error.is(ProblemKind::NotFound) => Ok(()),
             answer => answer.map(drop),
         }
@@ -21,26 +21,7 @@ impl MetaClient {
     }
 
     pub async fn delete_volumes(&self, request: &DeleteVolumes, purge: bool) -> Result<DeletedVolumes> {
-        let path = "/v1/deletions";
-        self.decode(path, &self.send_deletion(Method::POST, path, Some(request), purge, &mut false).await?)
-    }
-
-    async fn send_deletion(
-        &self,
-        method: Method,
-        path: &str,
-        body: Option<&DeleteVolumes>,
-        purge: bool,
-        repeated: &mut bool,
-    ) -> Result<Vec<u8>> {
-        if purge {
-            match self.send_noting(method.clone(), &format!("{path}?purge=true"), body, repeated).await {
-                // Older meta servers refuse the parameter, and have no trash.
-                Err(error) if error.to_string().contains("no parameter 'purge'") => {}
-                answer => return answer,
-            }
-        }
-        self.send_noting(method, path, body, repeated).await
+        self.call(Method::POST, &format!("/v1/deletions{}", purge_query(purge)), Some(request)).await
     }
 
     /// The volumes in the trash, or those that had this name, oldest first.
@@ -50,7 +31,7 @@ impl MetaClient {
 
     /// All, with their `space`.
     pub async fn measured_trash(&self) -> Result<Vec<TrashedVolume>> {
-        self.list_measured("/v1/trash", "").await
+        self.list_with("/v1/trash", "space=true").await
     }
 
     pub async fn undelete(&self, request: &UndeleteVolume) -> Result<VolumeInfo> {
@@ -68,4 +49,8 @@ impl MetaClient {
     pub async fn set_trash_policy(&self, policy: &TrashPolicy) -> Result<TrashPolicy> {
         self.call(Method::PATCH, "/v1/trash/policy", Some(policy)).await
     }
+}
+
+fn purge_query(purge: bool) -> &'static str {
+    if purge { "?purge=true" } else { "" }
 }

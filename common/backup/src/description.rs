@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 const KIND: &str = "levee-backups";
-/// Of new repositories. Those of version 1 keep it, so that daemons of 0.2.0 can finish their restores.
+/// Of new repositories. An existing one keeps its version.
 const FORMAT: u32 = 2;
 const VERSIONS: Versions = Versions { newest: FORMAT, checked_from: 2 };
 

@@ -5,7 +5,7 @@ use crate::gateway::{self, Gateway};
 use crate::limits::MAX_MAPPED_RANGES;
 use crate::progress::{Progress, Update};
 use anyhow::ensure;
-use levee_api_client::{ClientError, MetaClient};
+use levee_api_client::MetaClient;
 use levee_export::nbd::Marks;
 use levee_proto::api::{ByteRange, DataMap, VolumeInfo};
 use std::ops::Range;
@@ -16,10 +16,7 @@ pub async fn mapped(gateway: &Gateway, name: &str, volume: &VolumeInfo, progress
     match collect(volume.size, MAX_MAPPED_RANGES, page).await {
         Ok(ranges) => Some(ranges),
         Err(error) => {
-            if !is_of_older_daemon(&error) {
-                progress
-                    .report(Update::Warning(format!("the holes of {name} are unknown and are read too: {error:#}")));
-            }
+            progress.report(Update::Warning(format!("the holes of {name} are unknown and are read too: {error:#}")));
             // This tells only which groups of chunks are allocated.
             diff::ranges(gateway, name, &diff::EVERYTHING).await.ok()
         }
@@ -34,11 +31,6 @@ pub fn marks(part: Range<u64>, ranges: &[ByteRange]) -> Marks {
 pub async fn page_at(meta: &MetaClient, name: &str, offset: u64) -> anyhow::Result<Marks> {
     let map = gateway::find(meta, name).await?.client.data_map(name, offset).await?;
     Ok(marks(offset..map.end, &map.ranges))
-}
-
-/// An unknown route and a volume that is not served have the same status.
-fn is_of_older_daemon(error: &anyhow::Error) -> bool {
-    matches!(error.downcast_ref(), Some(ClientError::Problem(problem)) if problem.detail.starts_with("no such page"))
 }
 
 /// Joins the pages of a map. Beyond `limit` ranges, the holes within each page count as data.
@@ -71,16 +63,6 @@ async fn collect(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use levee_proto::api::{Problem, ProblemKind};
-
-    #[test]
-    fn only_an_unknown_route_means_an_older_daemon() {
-        let refused = |kind, detail: &str| anyhow::Error::from(ClientError::Problem(Problem::new(kind, detail)));
-        assert!(is_of_older_daemon(&refused(ProblemKind::NotFound, "no such page: see /v1/status")));
-        assert!(!is_of_older_daemon(&refused(ProblemKind::NotFound, "volume 'a' is not served by this daemon")));
-        assert!(!is_of_older_daemon(&refused(ProblemKind::Unavailable, "too few copies")));
-        assert!(!is_of_older_daemon(&anyhow::anyhow!("the data map is malformed")));
-    }
 
     async fn page(offset: u64) -> anyhow::Result<DataMap> {
         let (ranges, end) = match offset {

@@ -9,9 +9,6 @@ use std::convert::Infallible;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// The level from which on meta servers know marks.
-const LEVEL_OF_JOBS: u32 = 4;
-
 /// The name under which the jobs of this process are recorded.
 pub fn this_command() -> String {
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
@@ -33,8 +30,8 @@ pub struct Marked<'a> {
 
 impl<'a> Marked<'a> {
     /// Refused while another command works on the volume; one that is heard of no more is waited for. None: it cannot
-    /// be marked, because it is a snapshot, which is only read, or because the meta servers are older and know of no
-    /// marks. An import is refused if another has begun or ended since `volume` was read.
+    /// be marked, because it is a snapshot, which is only read. An import is refused if another has begun or ended
+    /// since `volume` was read.
     pub async fn begin(
         meta: &'a MetaClient,
         volume: &'a VolumeInfo,
@@ -43,7 +40,7 @@ impl<'a> Marked<'a> {
         Marked::begin_stream(meta, volume, kind, None).await
     }
 
-    /// The same for the import of a stream, which is recorded if the meta servers support that.
+    /// The same for the import of a stream, whose progress the meta servers record.
     pub async fn begin_stream(
         meta: &'a MetaClient,
         volume: &'a VolumeInfo,
@@ -53,21 +50,17 @@ impl<'a> Marked<'a> {
         if volume.read_only {
             return Ok(None);
         }
-        let mut request = BeginJob { id: Uuid::new_v4(), kind, by: this_command(), stream };
+        let request = BeginJob { id: Uuid::new_v4(), kind, by: this_command(), stream };
         let name = volume.name.as_str();
         // Only another import replaces an unfinished one, however long the others wait.
         let may_give_way =
             volume.job.as_ref().is_some_and(|job| kind == JobKind::Import || job.kind != JobKind::Import);
         let (mut conflict, unfinished) = (None, volume.unfinished_import());
-        let begin = async |request: &BeginJob| match kind {
-            JobKind::Import => meta.begin_import(name, request, unfinished).await,
-            JobKind::Export | JobKind::Copy => meta.begin_job(name, request).await,
+        let begin = async || match kind {
+            JobKind::Import => meta.begin_import(name, &request, unfinished).await,
+            JobKind::Export | JobKind::Copy => meta.begin_job(name, &request).await,
         };
-        let begun = wait_for(JOB_WAIT, async || match begin(&request).await {
-            Err(error) if request.stream.is_some() && error.is(ProblemKind::Invalid) => {
-                request.stream = None;
-                Ok(None)
-            }
+        let begun = wait_for(JOB_WAIT, async || match begin().await {
             Err(error) if may_give_way && error.is(ProblemKind::Conflict) => {
                 let now = meta.volume(name).await?;
                 now.check_unfinished_import(unfinished).map_err(ClientError::Problem)?;
@@ -80,23 +73,14 @@ impl<'a> Marked<'a> {
             }
             begun => begun.map(Some),
         });
-        match begun.await {
-            Ok(Some(_)) => Ok(Some(Marked { meta, volume: name, request })),
-            Ok(None) => Err(conflict.map_or_else(|| anyhow::anyhow!("volume '{name}' cannot be reserved"), Into::into)),
-            Err(error) => match meta.members().await {
-                Ok(members) if members.level < LEVEL_OF_JOBS => Ok(None),
-                _ => Err(error.into()),
-            },
+        match begun.await? {
+            Some(_) => Ok(Some(Marked { meta, volume: name, request })),
+            None => Err(conflict.map_or_else(|| anyhow::anyhow!("volume '{name}' cannot be reserved"), Into::into)),
         }
     }
 
     pub fn id(&self) -> Uuid {
         self.request.id
-    }
-
-    /// Whether the meta servers know which stream is imported.
-    pub fn has_stream(&self) -> bool {
-        self.request.stream.is_some()
     }
 
     /// Records that the stream is durable up to an offset.

@@ -5,7 +5,7 @@ use crate::limits::{ABANDONED_POLLS, DETACH_PATIENCE};
 use crate::ownership::Ownership;
 use levee_api_client::limits::POLL_PAUSE;
 use levee_api_client::{ClientError, MetaClient};
-use levee_proto::api::{ProblemKind, VolumeInfo};
+use levee_proto::api::VolumeInfo;
 
 /// Ends the attachment that `volume` shows, which a killed command has left. The caller must have taken over that
 /// command's job.
@@ -38,10 +38,6 @@ pub async fn detach_leftover(meta: &MetaClient, snapshot: &str) -> Result<bool, 
     if owner.is_some() && is_connected(&found) {
         return Ok(false);
     }
-    match meta.detach_owned(snapshot, owner.unwrap_or_default(), DETACH_PATIENCE).await {
-        // Older meta servers record no owner, so any unused attachment counts as left over.
-        Err(error) if error.is(ProblemKind::Invalid) => Ownership::of(&found).release(meta, snapshot).await?,
-        detached => detached?,
-    }
+    meta.detach_owned(snapshot, owner.unwrap_or_default(), DETACH_PATIENCE).await?;
     Ok(user(&meta.volume(snapshot).await?).is_none())
 }

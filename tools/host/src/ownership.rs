@@ -1,7 +1,7 @@
 //! Ends an attachment, but not one that somebody else has made since.
 //!
-//! The meta servers compare temporary attachments and those of targets themselves. Others have no conditional
-//! detach, so the volume is read again before every attempt.
+//! The meta servers compare the owner or the tenure. A lasting attachment may be the source of a migration, which ends
+//! differently, so its volume is read again before every attempt.
 
 use crate::attachment::lasting_user;
 use crate::limits::DETACH_PATIENCE;
@@ -17,11 +17,6 @@ pub enum Ownership {
     None,
     /// A temporary attachment of this owner.
     Recorded(Uuid),
-    /// The same with meta servers below level 13, which record no owner. A user who takes the volume over ends the job.
-    Assumed {
-        tenure: u64,
-        job: Option<Uuid>,
-    },
     /// The attachments of a session's tenure, unless somebody else has requested them too.
     Lasting(u64),
     /// The attachments of this tenure, whoever has requested them.
@@ -59,9 +54,7 @@ impl Ownership {
             Ownership::None => Ok(()),
             Ownership::Recorded(owner) => meta.detach_owned(name, owner, DETACH_PATIENCE).await,
             Ownership::Claimed(tenure) => meta.release_from_target(name, tenure).await.map(drop),
-            Ownership::Assumed { tenure, .. } | Ownership::Lasting(tenure) | Ownership::Found(tenure) => {
-                self.compare_and_detach(meta, name, tenure).await
-            }
+            Ownership::Lasting(tenure) | Ownership::Found(tenure) => self.compare_and_detach(meta, name, tenure).await,
         };
         released.or_else(|error| if error.is(ProblemKind::NotFound) { Ok(()) } else { Err(error) })
     }
@@ -84,17 +77,12 @@ impl Ownership {
     }
 
     pub(crate) fn step(self, volume: &VolumeInfo) -> Step {
-        let (current, current_job) = (lasting_user(volume).map(|user| user.tenure()), volume.job.as_ref());
+        let current = lasting_user(volume).map(|user| user.tenure());
         match (self, &volume.migration) {
             (Ownership::Lasting(own) | Ownership::Found(own), Some(pending)) if pending.source_tenure == own => {
                 Step::EndMigration(pending.id)
             }
             (Ownership::Lasting(own) | Ownership::Found(own), None) if current == Some(own) => Step::Detach,
-            (Ownership::Assumed { tenure, job }, _)
-                if (current, current_job.map(|it| it.id)) == (Some(tenure), job) =>
-            {
-                Step::Detach
-            }
             _ => Step::Leave,
         }
     }

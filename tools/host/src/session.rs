@@ -54,19 +54,12 @@ impl VolumeSession {
     ) -> Result<VolumeSession> {
         let (job, owner) = (marked.map(Marked::id), Uuid::new_v4());
         let request = AttachVolume { node, job, temporary: Some(TemporaryUse { owner, movable }), session: false };
-        match meta.attach(name, &request).await {
-            Ok(volume) if volume.attachment_owner() == Some(owner) => {
-                let exclusive = (!movable && !volume.read_only).then_some(owner);
-                Ok(VolumeSession::new(volume, Policy::Temporary { exclusive }, Ownership::Recorded(owner)))
-            }
-            Err(error) if error.is(ProblemKind::Invalid) => {
-                let found =
-                    VolumeSession::existing(meta.attach(name, &AttachVolume { temporary: None, ..request }).await?);
-                let ownership = found.tenure.id.map_or(Ownership::None, |tenure| Ownership::Assumed { tenure, job });
-                Ok(VolumeSession { ownership, ..found })
-            }
-            attached => Ok(VolumeSession::existing(attached?)),
+        let volume = meta.attach(name, &request).await?;
+        if volume.attachment_owner() != Some(owner) {
+            return Ok(VolumeSession::existing(volume));
         }
+        let exclusive = (!movable && !volume.read_only).then_some(owner);
+        Ok(VolumeSession::new(volume, Policy::Temporary { exclusive }, Ownership::Recorded(owner)))
     }
 
     /// Attaches the volume as for a guest, unless it is attached already.

@@ -51,24 +51,24 @@ impl<'a> Borrow<'a> {
         job: &Job,
         work: impl FnOnce(Borrowed) -> anyhow::Result<T> + Send + 'static,
     ) -> anyhow::Result<T> {
-        Ok(self.run_stream(None, signals, job, work).await?.0)
+        self.run_stream(None, signals, job, work).await
     }
 
-    /// The same for the import of a stream. Also returns whether the meta servers have recorded the stream and
-    /// [`Job::durable`]: the mark then stays until the snapshot is taken.
+    /// The same for the import of a stream. The meta servers record it with [`Job::durable`], and the mark stays until
+    /// the snapshot is taken.
     pub async fn run_stream<T: Send + 'static>(
         &self,
         stream: Option<StreamProgress>,
         signals: &mut Signals,
         job: &Job,
         work: impl FnOnce(Borrowed) -> anyhow::Result<T> + Send + 'static,
-    ) -> anyhow::Result<(T, bool)> {
+    ) -> anyhow::Result<T> {
         let before = self.free().await?;
-        let begun = Cell::new(false);
+        let (begun, has_stream) = (Cell::new(false), stream.is_some());
         let marked = Marked::begin_stream(self.meta, &before, self.kind, stream).await?;
         let outcome = self.attached(marked.as_ref(), &before, &begun, signals, job, work).await;
-        let Some(marked) = marked else { return Ok((outcome?, false)) };
-        let (has_stream, advanced) = (marked.has_stream(), marked.advance(job.durable()).await);
+        let Some(marked) = marked else { return outcome };
+        let advanced = marked.advance(job.durable()).await;
         let unfinished = before.unfinished_import().is_some();
         match self.kind {
             // Nothing was written, and what was there before is whole.
@@ -79,7 +79,7 @@ impl<'a> Borrow<'a> {
             // It was only read. If the mark stays the cluster takes it away.
             JobKind::Export | JobKind::Copy => drop(marked.end().await),
         }
-        Ok((outcome?, advanced.map(|()| has_stream)?))
+        outcome.and_then(|done| advanced.map(|()| done))
     }
 
     async fn attached<T: Send + 'static>(

@@ -49,16 +49,14 @@ fn the_policy_decides_what_ends_a_tenure() {
 #[test]
 fn a_release_ends_only_the_own_attachment() {
     use Step::*;
-    let assumed = |job| Ownership::Assumed { tenure: 3, job };
     for (change, expected) in [
-        (json!({}), [Detach, Detach, Leave]),
-        (json!({ "attachment.attachment": 4, "attachment.continues": 3 }), [Detach, Detach, Leave]),
-        (json!({ "attachment.attachment": 4 }), [Leave, Leave, Leave]),
-        (json!({ "attachment.temporary.owner": OWNER }), [Leave, Leave, Leave]),
-        (migration(3), [EndMigration(5), Detach, Leave]),
-        (migration(2), [Leave, Detach, Leave]),
+        (json!({}), Detach),
+        (json!({ "attachment.attachment": 4, "attachment.continues": 3 }), Detach),
+        (json!({ "attachment.attachment": 4 }), Leave),
+        (json!({ "attachment.temporary.owner": OWNER }), Leave),
+        (migration(3), EndMigration(5)),
+        (migration(2), Leave),
     ] {
-        let owners = [Ownership::Lasting(3), assumed(None), assumed(Some(OWNER))];
-        assert_eq!(owners.map(|owner| owner.step(&volume(&change))), expected, "{change}");
+        assert_eq!(Ownership::Lasting(3).step(&volume(&change)), expected, "{change}");
     }
 }

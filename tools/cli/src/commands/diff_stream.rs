@@ -18,7 +18,7 @@ use levee_host::{diff, snapshots};
 use levee_proto::Version;
 use levee_proto::api::{
     ByteRange, CreateSnapshots, DiffVolume, JobKind, ProblemKind, ResizeVolume, SnapshotInfo, SnapshotName,
-    StreamProgress, VolumeInfo, snapshot_uuid, volume_uuid,
+    StreamProgress, VolumeInfo, volume_uuid,
 };
 use levee_proto::units::show_size;
 use serde_json::json;
@@ -85,16 +85,14 @@ async fn describe(
         None => None,
     };
     let (cluster, volume) = (meta.cluster().await?.cluster, meta.volume(&to.volume).await?.id);
-    // Older meta servers do not report UUIDs.
-    let uuid = |snapshot: &SnapshotInfo| snapshot_uuid(cluster, volume, snapshot.version, snapshot.created_ms);
     Ok(Header {
         size: newer.size,
         from: from.map(|from| from.snapshot.clone()),
         to: to.snapshot.clone(),
         after,
         volume_uuid: Some(volume_uuid(cluster, volume)),
-        from_uuid: older.as_ref().map(uuid),
-        to_uuid: Some(uuid(&newer)),
+        from_uuid: older.as_ref().and_then(|older| older.uuid),
+        to_uuid: newer.uuid,
         from_content: older.and_then(|older| older.content),
         to_content: newer.content,
     })
@@ -178,12 +176,13 @@ pub async fn import(
     });
     let received = received.await;
     job.progress.report(Update::Done);
-    let ((), is_recorded) = received?;
-    if is_resumed && !(is_recorded && is_identified) {
-        out.note("levee: warning: an older release is involved, so it is not certain that the same stream was resumed");
+    received?;
+    if is_resumed && !is_identified {
+        out.note(
+            "levee: warning: the stream is of an older release, so it is not certain that the same one was resumed",
+        );
     }
-    let content = is_recorded.then_some(content);
-    let request = CreateSnapshots { snapshots: vec![taken.clone()], content, ..Default::default() };
+    let request = CreateSnapshots { snapshots: vec![taken.clone()], content: Some(content), ..Default::default() };
     let taken_now = snapshots::take(meta, &request, place.timeout).await?;
     out.result(&json!({ "snapshots": taken_now }), || format!("Volume {name} is up to date with {taken}."))
 }

@@ -63,24 +63,3 @@ fn a_source_that_cannot_be_used_is_wrong_usage() {
     }
     assert_eq!(meta.asked(), [""; 0]);
 }
-
-#[test]
-fn imports_check_for_each_other_on_older_meta_servers() {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&file, [1; 4096]).unwrap();
-    let mut unfinished = volume(Value::Null);
-    unfinished["job"] = json!({
-        "id": "00000000-0000-0000-0000-000000000001", "kind": "import", "by": "b", "since_ms": 0, "renewed_ms": 0
-    });
-    for (later, words) in [(unfinished.clone(), "without the parameter"), (volume(Value::Null), "meanwhile")] {
-        let meta = Server::start([
-            ("GET /v1/volumes/vm1", ok(unfinished.clone())),
-            ("GET /v1/volumes/vm1", ok(unfinished.clone())),
-            ("GET /v1/volumes/vm1", ok(later)),
-            ("POST /v1/volumes/vm1/job?replaces=00000000-0000-0000-0000-000000000001", problem(400, "invalid", "no")),
-            ("POST /v1/volumes/vm1/job", problem(403, "forbidden", "without the parameter")),
-        ]);
-        let said = meta.run(&["volume", "import", file.path().to_str().unwrap(), "vm1", "--format", "raw"]).expect(1);
-        assert!(said.stderr.contains(words), "{}", said.stderr);
-    }
-}

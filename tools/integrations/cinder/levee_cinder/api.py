@@ -146,9 +146,8 @@ class Client:
         if response.status < 300:
             return decoded
         problem = decoded if isinstance(decoded, dict) else {}
-        # The detail may advise commands of `levee`, which would bypass the calling system. Older servers have no reason.
-        reason = problem.get("reason") or problem.get("detail", f"status {response.status}")
-        raise LeveeError(problem.get("kind", "unavailable"), reason)
+        # Not `detail`: it may advise commands of `levee`, which would bypass the calling system.
+        raise LeveeError(problem.get("kind", "unavailable"), problem.get("reason", f"status {response.status}"))
 
 
 def read_token(file: str) -> str:

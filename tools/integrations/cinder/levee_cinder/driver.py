@@ -203,9 +203,7 @@ class LeveeDriver(driver.VolumeDriver):
         of_type = self._api.request("GET", path("volume-types", levee_type)).get("storage", {}) if levee_type else {}
         changes = settings.storage_changes(found, of_type)
         if levee_type:
-            # Release 0.2.0 refuses the field even if it is empty.
-            storage = {"storage": changes} if changes else {}
-            self._volumes.post(name, "retype", {"volume_type": levee_type, **storage})
+            self._volumes.post(name, "retype", {"volume_type": levee_type, "storage": changes})
         elif changes:
             self._api.request("PATCH", resource(name), changes)
 

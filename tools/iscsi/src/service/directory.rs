@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use levee_api_client::MetaClient;
 use levee_host::limits::FOLLOW_PATIENCE;
 use levee_proto::VolumeId;
-use levee_proto::api::{Portal, ProblemKind, ServedVolume, TargetLoad};
+use levee_proto::api::{Portal, ServedVolume, TargetLoad};
 use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;
@@ -122,14 +122,7 @@ impl Watcher {
 
     async fn fetch(&self) -> Result<()> {
         let (asked, last) = (Instant::now(), self.latest());
-        let load = self.load();
-        let found = match self.meta.target_directory(&self.node, &last.tag, load).await {
-            // Meta servers of release 0.3.0 know no load.
-            Err(error) if load != TargetLoad::Low && error.is(ProblemKind::Invalid) => {
-                self.meta.target_directory(&self.node, &last.tag, TargetLoad::Low).await?
-            }
-            found => found?,
-        };
+        let found = self.meta.target_directory(&self.node, &last.tag, self.load()).await?;
         let volumes = match found.volumes {
             Some(all) => Rc::new(all.into_iter().map(|volume| (volume.target.clone(), volume)).collect()),
             None => last.directory.volumes.clone(),

@@ -7,7 +7,7 @@ use levee_trust::expiries_ms;
 use std::path::Path;
 use std::time::Instant;
 
-/// Never returns. Failures are retried silently, because meta servers of an earlier release lack the route.
+/// Never returns. A report that fails is repeated at the next poll.
 pub async fn keep_reporting(meta: &MetaClient, node: &str, directory: &Path) {
     let mut reported: Option<(u64, Instant)> = None;
     loop {
