@@ -132,7 +132,8 @@ def remove_package(machine):
 
 
 def test_systemd(machine):
-    old, new = package(machine.share, "0.3.0"), package(machine.share)
+    previous = (ROOT / "tests/compatibility/releases/previous").read_text().strip()
+    old, new = package(machine.share, previous), package(machine.share)
     machine.boot()
     machine.run(f". {SCRIPTS}/install.sh {old}")
     mount_at_boot(machine)

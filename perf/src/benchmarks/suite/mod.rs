@@ -70,8 +70,7 @@ impl SuiteOptions {
         let is_named = self.systems.iter().any(|named| named == system);
         match system {
             SUBJECT => is_named,
-            // Release 0.2.0 has no disk in memory.
-            BASELINE => self.baseline.is_some() && !setup.is_in_memory(),
+            BASELINE => self.baseline.is_some(),
             "qsd-null" => is_named && setup.is_in_memory(),
             "qsd" | "ceph" => is_named && setup == Setup::Standard,
             _ => is_named && !setup.is_in_memory(),

@@ -7,11 +7,7 @@ LOADED=(load-1 load-2 load-3)
 declare -A RUNS
 
 # with VERSION ARGUMENT...: the `levee` of that version. Its `up` starts the daemons of the same version.
-with() {
-    local yes=(--yes)
-    [ "$1" != 0.1.0 ] || yes=()
-    "${PROGRAMS[$1]}/levee" --dir "$CLUSTER_DIR" "${yes[@]}" "${@:2}"
-}
+with() { "${PROGRAMS[$1]}/levee" --dir "$CLUSTER_DIR" --yes "${@:2}"; }
 
 # The same without output, unless it fails.
 must() { with "$@" >"$FILES/output" 2>&1 || die "levee ${*:2} of $1 failed: $(cat "$FILES/output")"; }
@@ -40,35 +36,35 @@ checksum() {
     sha256sum <"$FILES/export" | cut -d ' ' -f 1
 }
 
-# create_cluster VERSION: with volumes for the load, and with snapshots and clones whose checksums are recorded.
+# Of the previous release, with volumes for the load, and with snapshots and clones whose checksums are recorded.
 create_cluster() {
-    local release=$1 volume name daemon options
-    local CLUSTER_UP_WITH=(must "$release")
+    local volume name daemon options
+    local CLUSTER_UP_WITH=(must "$PREVIOUS")
     cluster_up --metas 3 --nodes 3 --disk-size 8G
-    for daemon in "${METAS[@]}" "${NODES[@]}"; do RUNS[$daemon]=$release; done
+    for daemon in "${METAS[@]}" "${NODES[@]}"; do RUNS[$daemon]=$PREVIOUS; done
     for volume in "${LOADED[@]}"; do
         options=()
-        [ "$release" = 0.1.0 ] || [ "$volume" != load-3 ] || options=(--encrypt)
-        must "$release" volume create "$volume" --size "$LOAD_SIZE" "${options[@]}"
-        must "$release" volume attach "$volume" --node "node-${volume#load-}"
+        [ "$volume" != load-3 ] || options=(--encrypt)
+        must "$PREVIOUS" volume create "$volume" --size "$LOAD_SIZE" "${options[@]}"
+        must "$PREVIOUS" volume attach "$volume" --node "node-${volume#load-}"
     done
     run_loads --time 1 --fresh
 
     head -c 4M /dev/urandom >"$FILES/base"
     head -c 4M /dev/urandom | dd of="$FILES/base" bs=1M seek=62 status=none
-    must "$release" volume create base --size 66M
-    must "$release" volume import "$FILES/base" base
-    must "$release" snapshot create base@before
-    must "$release" snapshot create load-1@before
-    must "$release" snapshot create load-3@before
-    must "$release" volume create clone --from base@before
-    must "$release" volume attach clone
+    must "$PREVIOUS" volume create base --size 66M
+    must "$PREVIOUS" volume import "$FILES/base" base
+    must "$PREVIOUS" snapshot create base@before
+    must "$PREVIOUS" snapshot create load-1@before
+    must "$PREVIOUS" snapshot create load-3@before
+    must "$PREVIOUS" volume create clone --from base@before
+    must "$PREVIOUS" volume attach clone
     "$BIN/levee-torture" --socket "$CLUSTER_DIR/run/clone.sock" --time 0.05 --size-limit 4M >"$FILES/output" ||
         die "the load on clone failed: $(cat "$FILES/output")"
-    must "$release" volume detach clone
+    must "$PREVIOUS" volume detach clone
     for name in base base@before; do say "$name $(sha256sum <"$FILES/base" | cut -d ' ' -f 1)"; done >"$FILES/checksums"
-    for name in clone load-1@before load-3@before; do record_checksum "$release" "$name"; done
-    wait_until_healthy "$release"
+    for name in clone load-1@before load-3@before; do record_checksum "$PREVIOUS" "$name"; done
+    wait_until_healthy "$PREVIOUS"
 }
 
 record_checksum() {

@@ -34,8 +34,8 @@ guest_figure() { sed -n "s/^@done.* $1=\([0-9]*\).*/\1/p" "$FILES/console"; }
 
 # Starts the first guest on node-1, which still runs the release.
 start_writing_guest() {
-    must "$1" volume create guest --size 1G
-    must "$1" volume attach guest --node node-1
+    must "$PREVIOUS" volume create guest --size 1G
+    must "$PREVIOUS" volume attach guest --node node-1
     mkfifo "$FILES/control"
     # Held open, so that the guest does not see its end.
     exec 8<>"$FILES/control"
@@ -44,18 +44,15 @@ start_writing_guest() {
     wait_for_guest_writes
 }
 
-# with_guest RELEASE: all daemons at once from 0.1.0, one at a time from later releases.
 with_guest() {
-    local release=$1 groups group begun took restart=0 writes pause
+    local daemon begun took restart=0 writes pause
     "$ROOT/tests/e2e/framework/guest/guest-image"
-    create_cluster "$release"
-    start_writing_guest "$release"
-    groups=("${METAS[*]} ${NODES[*]}")
-    [ "$release" = 0.1.0 ] || mapfile -t groups < <(metas_in_order && printf '%s\n' "${NODES[@]}")
-    for group in "${groups[@]}"; do
+    create_cluster
+    start_writing_guest
+    for daemon in $(metas_in_order) "${NODES[@]}"; do
         begun=$(now_ms)
-        # shellcheck disable=SC2086 # A group is a list of daemons.
-        must "$release" down $group && start "$TODAY" $group
+        must "$PREVIOUS" down "$daemon"
+        start "$TODAY" "$daemon"
         took=$(($(now_ms) - begun))
         restart=$((took > restart ? took : restart))
         wait_until_healthy "$TODAY"
@@ -72,7 +69,7 @@ with_guest() {
     boot_guest --file "$FILES/sums:/sums" "$ROOT/tests/e2e/framework/guest/guest.d/check.sh"
     wait_for_poweroff
     # Either guest exits with a failure at its first I/O error or wrong file.
-    print_step "a guest, from $release to $TODAY" "$writes" 0 0 "$pause" "$restart"
+    print_step "a guest, from $PREVIOUS to $TODAY" "$writes" 0 0 "$pause" "$restart"
     check_versions
     compare_data
     must "$TODAY" volume verify guest

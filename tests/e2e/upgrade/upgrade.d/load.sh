@@ -12,8 +12,6 @@ seed=0
 start_loads() {
     local volume
     for volume in "${LOADED[@]}"; do
-        # Release 0.1.0 reports a healthy cluster before its volumes are served.
-        wait_for 60 "the socket of $volume" test -S "$CLUSTER_DIR/run/$volume.sock"
         seed=$((seed + 1))
         "$BIN/levee-torture" --socket "$CLUSTER_DIR/run/$volume.sock" --qd 8 --pause 0.01 --seed "$seed" \
             --state "$FILES/$volume.state" --while-file "$FILES/$volume.running" "$@" >"$FILES/$volume.json" &
