@@ -38,7 +38,7 @@ bench-erasure: deps ## Compare the erasure code's rates and output with those of
 	$(CARGO) run --release -p levee-erasure --example erasure_bench
 
 bench-xts: deps ## Compare the rate of the volumes' encryption with that of OpenSSL
-	$(CARGO) build --release -p levee-xts -p levee-workspace --example xts_bench
+	$(CARGO) build --release -p levee-xts -p levee-features --example xts_bench
 	$(BIN)/examples/xts_bench
 
 bench-packs: build ## Compare packed volumes with plain ones (root); PARTS=space,reads selects parts, IMAGE=FILE adds a raw image
@@ -60,7 +60,7 @@ bench-iscsi: build deps ## Compare the iSCSI target with tgt, and confirmed read
 	@perf/scripts/bench-iscsi
 
 bench-rdma: build deps ## Compare links over RDMA with TCP and perftest, and count their verbs, on a device that a guest's kernel plays
-	$(CARGO) build --release -p levee-rdma -p levee-workspace --example link_bench
+	$(CARGO) build --release -p levee-rdma -p levee-features --example link_bench
 	tests/e2e/rdma/guest-rdma --bench $(BIN)/examples/link_bench
 
 bench-guest: build deps ## Let a guest compare a volume with a plain virtio disk: ROUNDS rounds, TIME seconds per run

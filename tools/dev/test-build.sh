@@ -2,15 +2,18 @@
 
 PATH=$PATH:${NEXTEST%/*}
 export MIMALLOC_PURGE_DELAY=-1
+# Selecting these crates gives another one the features that it has in the workspace.
+SHARED_BUILD=(--package levee-features --package levee-probe)
 
-# test_cargo ARGUMENT...: runs a cargo command on that build. The arguments must select the crate levee-workspace.
+# test_cargo ARGUMENT...: runs a cargo command on that build. The arguments must select the workspace, or include
+# SHARED_BUILD.
 #
 # Clippy is the compiler, so linting needs no second pass. The commit is fixed, so committing recompiles nothing.
 test_cargo() {
     local features
     read -ra features <<<"$("$ROOT/tools/dev/features")"
     RUSTC_WORKSPACE_WRAPPER=clippy-driver LEVEE_COMMIT=test-build \
-        cargo "$@" --features levee-workspace/mutants "${features[@]}"
+        cargo "$@" --features levee-probe/mutants "${features[@]}"
 }
 
 # run_tests COMMAND...: runs a `nextest run`, then lists the tests that passed only because they cannot run here.

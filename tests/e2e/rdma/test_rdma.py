@@ -26,7 +26,7 @@ def require_rdma():
 @pytest.mark.slow
 @pytest.mark.timeout(2 * 3600)  # It may have to compile first.
 def test_rdma(script):
-    build = "cargo test --release --no-run -p levee-rdma -p levee-workspace --test links"
+    build = "cargo test --release --no-run -p levee-rdma -p levee-features --test links"
     messages = map(json.loads, output(*build.split(), "--message-format=json-render-diagnostics"))
     script("guest-rdma", link_tests(message.get("executable") or "" for message in messages))
 

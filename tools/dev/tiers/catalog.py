@@ -76,6 +76,7 @@ def all_steps(is_full: bool) -> list[Step]:
     if is_full:
         steps.append(make("deb-check", "daemons", "package", "packaging"))
         steps += [make("mutants", "compute", "sim", "model"), make("alone", "compute", "packaging")]
+        steps.append(make("features-check", "compute", "packaging"))
     # Steps that exclude each other form the longest chains.
     return sorted(steps, key=lambda step: -len(step.resources))
 

@@ -1,7 +1,6 @@
 //! The simulator's tests. They share one program, so that they are compiled and linked once.
 
 mod marks;
-#[cfg(feature = "mutants")]
 mod mutants;
 mod paused;
 mod progress;
@@ -18,3 +17,6 @@ fn run(command: &mut Command) -> (Option<i32>, String) {
     let output = command.output().unwrap();
     (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
+
+// Only for its feature `mutants`.
+use levee_probe as _;

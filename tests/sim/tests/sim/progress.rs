@@ -84,7 +84,6 @@ fn a_damaged_or_finished_campaign_starts_afresh() {
 }
 
 #[test]
-#[cfg(feature = "mutants")]
 fn a_failed_seed_runs_again() {
     let (dir, mutant) = (tempfile::tempdir().unwrap(), levee_sim::fencing::FENCING_MUTANTS[0]);
     let failures = |is_resumed| {
