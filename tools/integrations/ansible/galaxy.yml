@@ -1,6 +1,6 @@
 namespace: levee
 name: storage
-version: 0.4.0
+version: 0.5.0
 description: Volumes, snapshots, nodes and disks of a Levee cluster
 readme: README.md
 authors: [The Levee authors]

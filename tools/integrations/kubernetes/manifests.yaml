@@ -131,7 +131,7 @@ spec:
           hostPath: {path: /var/lib/kubelet/plugins_registry, type: Directory}
       containers:
         - name: driver
-          image: levee-csi:0.4.0
+          image: levee-csi:0.5.0
           command: [nsenter, --target=1, --mount, --cgroup, --, levee, csi, --mode=node]
           args:
             - --endpoint=unix:///var/lib/kubelet/plugins/block.csi.levee/csi.sock
@@ -185,7 +185,7 @@ spec:
         - {name: socket, emptyDir: {}}
       containers:
         - name: driver
-          image: levee-csi:0.4.0
+          image: levee-csi:0.5.0
           command: [levee, csi, --mode=controller, "--endpoint=unix:///csi/csi.sock"]
           envFrom:
             - secretRef: {name: "levee-csi"}

@@ -1,3 +1,3 @@
 """Levee as a back end of OpenStack Cinder: see docs/integrations/cinder.md."""
 
-VERSION = "0.4.0"
+VERSION = "0.5.0"

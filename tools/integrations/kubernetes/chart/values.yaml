@@ -1,5 +1,5 @@
 # Built from tools/integrations/kubernetes/Containerfile.
-image: levee-csi:0.4.0
+image: levee-csi:0.5.0
 imagePullSecrets: []
 # A secret in the release's namespace, with the keys LEVEE_CLUSTER and LEVEE_TOKEN.
 secret: levee-csi
