@@ -1,5 +1,6 @@
 //! Sizes, and where a byte of a volume lives.
 
+use jiff::civil::date;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use utoipa::ToSchema;
@@ -223,18 +224,16 @@ pub fn parse_seconds(text: &str) -> Result<u64, String> {
 
 /// Milliseconds since 1970 for a person: `2026-11-22 05:10:22 UTC`.
 pub fn utc(ms: u64) -> String {
-    let (days, second) = (ms / 1000 / 86_400, ms / 1000 % 86_400);
-    // Years that begin in March: the leap day is their last. 719468 days from then in year 0 to 1970.
-    let shifted = days + 719_468;
-    let (era, of_era) = (shifted / 146_097, shifted % 146_097);
-    let year_of_era = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
-    let year = era * 400 + year_of_era + u64::from(month <= 2);
-    let (hour, minute) = (second / 3600, second / 60 % 60);
-    format!("{year}-{month:02}-{day:02} {hour:02}:{minute:02}:{:02} UTC", second % 60)
+    format_utc(ms, "-%m-%d %H:%M:%S UTC")
+}
+
+/// The calendar repeats every 400 years. Stored times are any `u64`, whereas jiff's end with the year 9999.
+pub(crate) const CALENDAR_CYCLE_MS: u64 = 146_097 * 86_400_000;
+
+/// The year, followed by `rest` in the format of `strftime`.
+pub(crate) fn format_utc(ms: u64, rest: &str) -> String {
+    let time = date(1970, 1, 1).at(0, 0, 0, 0) + Duration::from_millis(ms % CALENDAR_CYCLE_MS);
+    format!("{}{}", time.year() as u64 + ms / CALENDAR_CYCLE_MS * 400, time.strftime(rest))
 }
 
 /// Shows percents as a multiple: 250 as `2.50`.

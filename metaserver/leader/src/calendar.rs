@@ -1,8 +1,9 @@
 //! When schedules are due.
 
-use chrono::{DateTime, Utc};
 use croner::Cron;
 use croner::parser::{CronParser, Seconds, Year};
+use jiff::tz::TimeZone;
+use jiff::{Timestamp, ZonedDateTime};
 use levee_proto::api::{MAX_SCHEDULES, Problem, ProblemKind};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -26,13 +27,13 @@ impl Times {
     /// The last time up to now, both in milliseconds since 1970.
     pub fn last(&self, now_ms: u64) -> Option<u64> {
         let found = self.0.find_previous_occurrence(&time(now_ms)?, true).ok()?;
-        found.timestamp_millis().try_into().ok()
+        found.timestamp().as_millisecond().try_into().ok()
     }
 
     /// The first time after now.
     pub fn next(&self, now_ms: u64) -> Option<u64> {
         let found = self.0.find_next_occurrence(&time(now_ms)?, false).ok()?;
-        found.timestamp_millis().try_into().ok()
+        found.timestamp().as_millisecond().try_into().ok()
     }
 }
 
@@ -47,8 +48,8 @@ pub fn next_cached(text: &str, after_ms: u64) -> Option<u64> {
     *cache.entry((after_ms, text.into())).or_insert_with(|| Times::parse(text).ok()?.next(after_ms))
 }
 
-fn time(ms: u64) -> Option<DateTime<Utc>> {
-    DateTime::from_timestamp_millis(ms.try_into().ok()?)
+fn time(ms: u64) -> Option<ZonedDateTime> {
+    Some(Timestamp::from_millisecond(ms.try_into().ok()?).ok()?.to_zoned_datetime(TimeZone::UTC))
 }
 
 #[cfg(test)]

@@ -3,7 +3,8 @@
 //! For `#[serde(with = "rfc3339")]`. Requests only echo times, so only the form that is written here is read, and the
 //! plain numbers of older Raft snapshots. Every `u64` survives the round trip, since stored state contains these types.
 
-use crate::units::utc;
+use crate::units::{CALENDAR_CYCLE_MS, format_utc};
+use jiff::Timestamp;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -19,7 +20,7 @@ enum Written {
 
 impl From<Time> for String {
     fn from(Time(ms): Time) -> String {
-        format!("{}.{:03}Z", utc(ms).trim_end_matches(" UTC").replace(' ', "T"), ms % 1000)
+        format_utc(ms, "-%m-%dT%H:%M:%S%.3fZ")
     }
 }
 
@@ -35,15 +36,12 @@ impl TryFrom<Written> for Time {
 }
 
 fn parse(text: &str) -> Option<Time> {
-    let mut numbers = text.split(['-', 'T', ':', '.', 'Z']).map(|part| part.parse::<u32>().ok().map(i128::from));
-    let mut next = || numbers.next().flatten();
-    let (year, month, day) = (next()?, next()?, next()?);
-    // As in `utc`, years begin in March.
-    let (year, month) = (year - i128::from(month <= 2), (month + 9) % 12);
-    let days = 365 * year + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 + day - 1 - 719_468;
-    let ms = (((days * 24 + next()?) * 60 + next()?) * 60 + next()?) * 1000 + next()?;
-    // Formatting it again rejects dates that do not exist, and all other forms.
-    u64::try_from(ms).ok().map(Time).filter(|time| String::from(*time) == text)
+    let (year, rest) = text.split_once('-')?;
+    let years = year.parse::<u64>().ok()?.checked_sub(1970)?;
+    let time: Timestamp = format!("{}-{rest}", 1970 + years % 400).parse().ok()?;
+    let ms = (years / 400).checked_mul(CALENDAR_CYCLE_MS)?.checked_add_signed(time.as_millisecond())?;
+    // Formatting it again rejects all other forms.
+    Some(Time(ms)).filter(|time| String::from(*time) == text)
 }
 
 pub(super) fn parse_ms(text: &str) -> Option<u64> {
@@ -92,6 +90,8 @@ mod tests {
     #[test]
     fn times_survive_the_round_trip() {
         assert_eq!(json!(Time(1_709_164_800_007)), "2024-02-29T00:00:00.007Z");
+        assert_eq!(json!(Time(0)), "1970-01-01T00:00:00.000Z");
+        assert_eq!(json!(Time(u64::MAX)), "584556019-04-03T14:25:51.615Z");
         for ms in (0..50_000).map(|day| day * 86_399_999).chain([u64::MAX]) {
             assert_eq!(deserialize(json!(Time(ms))).unwrap(), ms);
             assert_eq!(deserialize(json!(ms)).unwrap(), ms);
