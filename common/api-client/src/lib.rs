@@ -35,6 +35,7 @@ use levee_client::Failure;
 use levee_proto::api::*;
 use levee_proto::ids::DiskId;
 use limits::*;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use renewal::{Http, Reload};
 use reqwest::Method;
 use serde::{Serialize, de::DeserializeOwned};
@@ -443,15 +444,8 @@ impl AdminClient {
 }
 
 fn percent_encode(text: &str) -> String {
-    let mut encoded = String::new();
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            encoded.push(char::from(byte));
-        } else {
-            encoded.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    encoded
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(text, RESERVED).to_string()
 }
 
 /// Calls `look` until it has something, for at most `timeout`.

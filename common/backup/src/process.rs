@@ -3,6 +3,8 @@
 use nix::errno::Errno;
 use nix::sys::signal::kill;
 use nix::unistd::Pid;
+use procfs_core::FromRead;
+use procfs_core::process::Stat;
 use serde::{Deserialize, Serialize};
 use std::fs::{read_link, read_to_string};
 
@@ -42,12 +44,9 @@ impl Process {
 }
 
 fn started(pid: i32) -> Option<String> {
-    let stat = read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // Its name stands in brackets, and may have spaces and brackets.
-    let (_, after_name) = stat.rsplit_once(')')?;
-    let mut fields = after_name.split_whitespace();
+    let stat = Stat::from_file(format!("/proc/{pid}/stat")).ok()?;
     // A zombie has ended, so it must not match the time at which it started.
-    if fields.next()? == "Z" { Some(String::new()) } else { fields.nth(18).map(String::from) }
+    Some(if stat.state == 'Z' { String::new() } else { stat.starttime.to_string() })
 }
 
 #[cfg(test)]

@@ -18,17 +18,10 @@ pub fn text_from(source: impl Read) -> io::Result<String> {
     if source.take(MAX_TEXT + 1).read_to_end(&mut bytes)? as u64 > MAX_TEXT {
         return Err(io::Error::new(ErrorKind::FileTooLarge, format!("it is larger than {MAX_TEXT} bytes")));
     }
-    let text = match &bytes[..] {
-        [0xff, 0xfe, rest @ ..] => from_utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => from_utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => str::from_utf8(rest).ok().map(String::from),
-    };
-    text.ok_or_else(|| io::Error::new(ErrorKind::InvalidData, "it is not UTF-8 text"))
-}
-
-fn from_utf16(bytes: &[u8], decode: fn([u8; 2]) -> u16) -> Option<String> {
-    let (pairs, []) = bytes.as_chunks() else { return None };
-    char::decode_utf16(pairs.iter().copied().map(decode)).collect::<Result<_, _>>().ok()
+    match encoding_rs::UTF_8.decode(&bytes) {
+        (text, _, false) => Ok(text.into_owned()),
+        (_, _, true) => Err(io::Error::new(ErrorKind::InvalidData, "it is not UTF-8 text")),
+    }
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use crate::token::sha256;
 use levee_proto::api::{Authority, Principal, Secret, Trust};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, UnixTime};
+use std::time::Duration;
 use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 
 pub(crate) const URI_PREFIX: &str = "levee://";
@@ -72,22 +73,23 @@ impl Peer {
     }
 }
 
-/// The time in the certificate's validity period that is closest to `now`. This verifies nothing.
+/// The first and the last second of the validity period. This verifies nothing.
+fn validity(certificate: &CertificateDer<'_>) -> Option<[u64; 2]> {
+    let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
+    let period = certificate.validity();
+    Some([period.not_before, period.not_after].map(|time| time.timestamp().try_into().unwrap_or(0)))
+}
+
+/// The time in the certificate's validity period that is closest to `now`.
 pub(crate) fn nearest_valid_time(certificate: &CertificateDer<'_>, now: UnixTime) -> UnixTime {
-    // webpki reveals the period only in its errors, and checks it before it looks for the issuer.
-    let Ok(certificate) = EndEntityCert::try_from(certificate) else { return now };
-    match certificate.verify_for_usage(&[], &[], &[], now, KeyUsage::client_auth(), None, None) {
-        Err(webpki::Error::CertExpired { not_after, .. }) => not_after,
-        Err(webpki::Error::CertNotValidYet { not_before, .. }) => not_before,
-        _ => now,
-    }
+    let Some([first, last]) = validity(certificate) else { return now };
+    UnixTime::since_unix_epoch(Duration::from_secs(now.as_secs().max(first).min(last)))
 }
 
 /// When each certificate in the text of a PEM file expires, in milliseconds since 1970. Skips malformed ones.
 pub fn expiries_ms(pem: &str) -> impl Iterator<Item = u64> {
-    let never = UnixTime::since_unix_epoch(std::time::Duration::MAX);
     let certificates = CertificateDer::pem_slice_iter(pem.as_bytes()).map_while(Result::ok);
-    certificates.filter_map(move |certificate| nearest_valid_time(&certificate, never).as_secs().checked_mul(1000))
+    certificates.filter_map(|certificate| validity(&certificate)?[1].checked_mul(1000))
 }
 
 pub(crate) fn der(pem: &str) -> Result<CertificateDer<'static>, Error> {

@@ -10,6 +10,8 @@ use anyhow::{Context, Result, ensure};
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, SysconfVar, sysconf};
+use procfs_core::FromRead;
+use procfs_core::process::Stat;
 
 /// How long a killed process may take to die, and the pause between two looks.
 const DEATH_LIMIT: Duration = Duration::from_secs(15);
@@ -99,18 +101,9 @@ pub fn cpu_time(pid: i32) -> Result<Duration> {
 /// The two parts of [`cpu_time`].
 pub fn user_and_system_time(pid: i32) -> Result<[Duration; 2]> {
     let path = format!("/proc/{pid}/stat");
-    let stat = std::fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
-    let ticks = parse_cpu_ticks(&stat).with_context(|| format!("{path} is not understood"))?;
+    let stat = Stat::from_file(&path).with_context(|| format!("cannot read {path}"))?;
     let per_second = sysconf(SysconfVar::CLK_TCK)?.context("the system does not tell its clock tick")?;
-    Ok(ticks.map(|ticks| Duration::from_secs_f64(ticks as f64 / per_second as f64)))
-}
-
-/// Fields 14 and 15 of `/proc/PID/stat`; the name before them may contain anything.
-fn parse_cpu_ticks(stat: &str) -> Option<[u64; 2]> {
-    let mut fields = stat.rsplit_once(')')?.1.split_ascii_whitespace().skip(11);
-    let user: u64 = fields.next()?.parse().ok()?;
-    let system: u64 = fields.next()?.parse().ok()?;
-    Some([user, system])
+    Ok([stat.utime, stat.stime].map(|ticks| Duration::from_secs_f64(ticks as f64 / per_second as f64)))
 }
 
 /// Processor time of several processes together.
@@ -166,10 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn processor_time_is_found_behind_any_name() {
-        let stat = "12 (a) b (c)) S 1 2 3 4 5 6 7 8 9 10 70 30 0 0 20 0 5";
-        assert_eq!(parse_cpu_ticks(stat), Some([70, 30]));
-        assert_eq!(parse_cpu_ticks("12 (a) S 1"), None);
+    fn processor_time_is_read() {
         assert!(cpu_time(std::process::id() as i32).is_ok());
     }
 

@@ -128,9 +128,7 @@ fn disk_id(rng: &mut Rng) -> String {
 
 /// As it may stand in a path.
 fn escaped(text: &str) -> String {
-    text.bytes()
-        .map(|b| if b.is_ascii_alphanumeric() { char::from(b).to_string() } else { format!("%{b:02x}") })
-        .collect()
+    percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC).to_string()
 }
 
 fn headers(rng: &mut Rng) -> Vec<(&'static str, String)> {

@@ -9,15 +9,14 @@ use anyhow::Context;
 use levee_file::if_exists;
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
+use procfs_core::FromRead;
+use procfs_core::process::Stat;
 use serde::{Deserialize, Serialize};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 /// Version of a pid file.
 const FORMAT: u32 = 1;
-/// Fields `num_threads` and `starttime` of `/proc/PID/stat`, counted from the one after the command's name.
-const THREADS_FIELD: usize = 17;
-const START_TIME_FIELD: usize = 19;
 /// What the kernel adds to the path of a program that was replaced while it runs.
 const REPLACED: &str = " (deleted)";
 
@@ -86,19 +85,19 @@ impl Identity {
 }
 
 /// The threads of a storage daemon that wait for a disk, possibly for ever. They hold nothing but that disk.
-fn waiting_for_disks(pid: i32) -> u32 {
+fn waiting_for_disks(pid: i32) -> i64 {
     let threads = std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
-    let stats = threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("stat")).ok());
-    stats.filter(|stat| stat.contains(" (disk-io) D ")).count() as u32
+    let stats = threads.filter_map(|thread| Stat::from_file(thread.path().join("stat")).ok());
+    stats.filter(|stat| stat.comm == "disk-io" && stat.state == 'D').count() as i64
 }
 
 fn look(pid: i32) -> io::Result<Seen> {
-    let stat = match std::fs::read_to_string(format!("/proc/{pid}/stat")) {
+    let stat = match std::fs::read(format!("/proc/{pid}/stat")) {
         Ok(stat) => stat,
         Err(e) if is_gone(&e) => return Ok(Seen::Nothing),
         Err(e) => return Err(e),
     };
-    let Some(Stat { state, threads, start }) = parse_stat(&stat) else {
+    let Ok(Stat { state, num_threads: threads, starttime: start, .. }) = Stat::from_read(&stat[..]) else {
         return Err(io::Error::new(ErrorKind::InvalidData, format!("/proc/{pid}/stat is not understood")));
     };
     if matches!(state, 'Z' | 'X') {
@@ -126,25 +125,6 @@ fn boot_id() -> io::Result<String> {
 /// A process that ends between two looks reads as ENOENT or ESRCH.
 fn is_gone(error: &io::Error) -> bool {
     error.kind() == ErrorKind::NotFound || error.raw_os_error() == Some(nix::errno::Errno::ESRCH as i32)
-}
-
-#[derive(Debug, PartialEq, Eq)]
-struct Stat {
-    state: char,
-    threads: u32,
-    start: u64,
-}
-
-/// The command's name stands in parentheses and may contain anything, so fields are counted after
-/// the last one.
-fn parse_stat(stat: &str) -> Option<Stat> {
-    let (_, fields) = stat.rsplit_once(')')?;
-    let fields: Vec<_> = fields.split_whitespace().collect();
-    Some(Stat {
-        state: fields.first()?.chars().next()?,
-        threads: fields.get(THREADS_FIELD)?.parse().ok()?,
-        start: fields.get(START_TIME_FIELD)?.parse().ok()?,
-    })
 }
 
 /// The file that remembers a daemon's process. It stays when the daemon dies and goes when the
@@ -209,15 +189,6 @@ mod tests {
             let _ = self.0.kill();
             let _ = self.0.wait();
         }
-    }
-
-    #[test]
-    fn stat_is_read_whatever_the_name() {
-        let tail = "1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 4711 20";
-        assert_eq!(parse_stat(&format!("12 (a b) S {tail}")), Some(Stat { state: 'S', threads: 17, start: 4711 }));
-        assert_eq!(parse_stat(&format!("12 (a) Z 9 9) R {tail}")), Some(Stat { state: 'R', threads: 17, start: 4711 }));
-        assert_eq!(parse_stat("12 (a) R 1 2"), None);
-        assert_eq!(parse_stat(""), None);
     }
 
     #[test]

@@ -80,8 +80,8 @@ impl Drop for Place {
 }
 
 fn is_alive(pid: i64) -> bool {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    stat.rsplit_once(") ").is_some_and(|(_, fields)| !fields.starts_with('Z'))
+    use procfs_core::FromRead;
+    procfs_core::process::Stat::from_file(format!("/proc/{pid}/stat")).is_ok_and(|stat| stat.state != 'Z')
 }
 
 fn kill(pid: i64) {
