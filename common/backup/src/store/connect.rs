@@ -39,7 +39,7 @@ fn object_store(protocol: Protocol, bucket: &str, root: &str, text: &str) -> Res
             let region = region.or_else(|| configured("region")).unwrap_or(DEFAULT_REGION.into());
             let ca_bundle = variable("AWS_CA_BUNDLE").or_else(|| configured("ca_bundle"));
             let builder = || S3::default().bucket(bucket).root(root).region(&region);
-            checksummed = Some(Operator::new(builder().checksum_algorithm("md5"))?);
+            checksummed = Some((Operator::new(builder().checksum_algorithm("md5"))?, region.clone()));
             (Operator::new(builder())?, ca_bundle)
         }
         Protocol::Oss => {
@@ -54,15 +54,18 @@ fn object_store(protocol: Protocol, bucket: &str, root: &str, text: &str) -> Res
         }
     };
     let client = client(ca_bundle.as_deref())?;
-    let connected = |operator: Operator| {
-        let transport = HttpTransporter::new(ReqwestTransport::new(client.clone()));
-        operator.with_context(OperationContext::new().with_http_transport(transport))
-    };
-    let s3 = checksummed.map(|operator| s3::S3 { checksummed: connected(operator), client: client.clone() });
+    let transport = HttpTransporter::new(ReqwestTransport::new(client.clone()));
+    let connected =
+        |operator: Operator| operator.with_context(OperationContext::new().with_http_transport(transport.clone()));
+    let s3 = checksummed.map(|(operator, region)| s3::S3 {
+        checksummed: connected(operator),
+        client,
+        signer: s3::signer(&region, transport.clone()),
+    });
     Ok(Remote::new(connected(operator), text, false, OBJECT_STORE_REQUESTS).with_s3(s3))
 }
 
-fn client(ca_bundle: Option<&str>) -> Result<reqwest::Client> {
+pub fn client(ca_bundle: Option<&str>) -> Result<reqwest::Client> {
     #[allow(deprecated, reason = "the other provider takes minutes to build, for key exchanges that few stores know")]
     let provider = rustls::crypto::ring::default_provider();
     // One may be installed already.

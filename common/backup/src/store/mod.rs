@@ -8,7 +8,6 @@ mod connect;
 mod directory;
 mod remote;
 mod s3;
-mod signature;
 
 pub use connect::connect;
 
