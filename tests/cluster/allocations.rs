@@ -32,7 +32,7 @@ fn allocations(cluster: &Cluster) -> f64 {
         let values = cluster.metric_values(node);
         let is_append = |name: &str| name.starts_with("levee_disk_operations_total") && name.contains("kind=\"write\"");
         let appends: f64 = values.iter().filter(|(name, _)| is_append(name)).map(|(_, count)| count).sum();
-        values["levee_memory_allocations_total{}"] - appends
+        values["levee_memory_allocations_total"] - appends
     };
     ["node-1", "node-2", "node-3"].into_iter().filter(|node| cluster.disk(node).exists()).map(of).sum()
 }

@@ -45,6 +45,6 @@ fn what_clones_have_in_common_is_read_once() {
     println!("{hits} blocks remembered, {waits} waited for, {misses} read");
     assert_eq!(misses, (DATA + MIB) as f64 / BLOCK as f64);
     assert_eq!(hits + waits, misses * (CLONES - 1) as f64);
-    let held = metrics["levee_shared_cache_used_bytes{}"];
-    assert!(held >= DATA as f64 && held <= metrics["levee_shared_cache_capacity_bytes{}"], "{held}");
+    let held = metrics["levee_shared_cache_used_bytes"];
+    assert!(held >= DATA as f64 && held <= metrics["levee_shared_cache_capacity_bytes"], "{held}");
 }

@@ -1,4 +1,4 @@
-//! The HTTP server of both daemons: TLS, time limits, and bounds on what callers can make it hold.
+//! The HTTP server of both daemons: TLS, time limits, bounds on what callers can make it hold, and [`metrics`].
 //!
 //! [`serve`] accepts connections, and gives each request its [`Connection`]. The daemon authenticates the request,
 //! applies [`check_browser`] and [`check_json`], and only then reads the body, with [`Connection::read_body`].
@@ -8,6 +8,7 @@ mod browser;
 mod budget;
 mod connection;
 pub mod limits;
+pub mod metrics;
 mod serve;
 mod strangers;
 

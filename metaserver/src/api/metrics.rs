@@ -11,6 +11,8 @@ use crate::members;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use levee_leader::observed::fullness;
+use levee_listener::labels;
+use levee_listener::metrics::Text;
 use levee_meta_state as state;
 use levee_proto::api::{
     CapacityInfo, ClassCapacity, Condition, DiskState, NodeState, ProjectInfo, ProjectUsage, ReplicationGroup,
@@ -19,12 +21,11 @@ use levee_proto::api::{
 use openraft::RaftMetrics;
 use openraft::rt::WatchReceiver;
 use std::collections::BTreeMap;
-use std::fmt::{Display, Write};
 use std::sync::atomic::Ordering;
 
 /// Prometheus text. A project's token gets only the quotas and the usage of its project.
 pub async fn metrics(call: Call) -> Response {
-    let mut text = if call.scope() == Scope::CLUSTER { cluster(&call) } else { String::new() };
+    let mut text = if call.scope() == Scope::CLUSTER { cluster(&call) } else { Text::default() };
     if call.leader() == Some(call.id) {
         if call.scope() == Scope::CLUSTER {
             let measured = call.measurement().await;
@@ -35,11 +36,11 @@ pub async fn metrics(call: Call) -> Response {
         });
         projects(&all, &mut text);
     }
-    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response()
+    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text.0).into_response()
 }
 
-fn cluster(app: &App) -> String {
-    let mut text = String::new();
+fn cluster(app: &App) -> Text {
+    let mut text = Text::default();
     own(app, &mut text);
     if app.leader() == Some(app.id) {
         let members = members::status(app);
@@ -51,31 +52,22 @@ fn cluster(app: &App) -> String {
             packs(view, &mut text);
             backups(view, &mut text);
             replication(&state.replication_groups(view.now_ms), &mut text);
-            family(&mut text, "levee_volumes_failed_over", "gauge", [(String::new(), state.failed_over().len())]);
+            text.family("levee_volumes_failed_over", "gauge", [(labels!(), state.failed_over().len())]);
             capacity(&fullness::info_with_room(state, observed, view.now), &mut text);
             redundancy(view, &mut text);
             volumes(state, &view.reports().filter(|(id, _)| has_series(state, *id)).collect::<Vec<_>>(), &mut text);
             let expiries = health::credentials::seconds_left(view, &members).into_iter();
-            let rows = expiries.map(|(kind, seconds)| (format!("{{kind=\"{kind}\"}}"), seconds));
-            family(&mut text, "levee_credential_expiry_seconds", "gauge", rows);
+            let rows = expiries.map(|(kind, seconds)| (labels!(kind = kind), seconds));
+            text.family("levee_credential_expiry_seconds", "gauge", rows);
             conditions(&health::derive(view, &members), &mut text);
         });
         let held = u64::from(app.repair_held().is_some());
-        family(&mut text, "levee_repair_held", "gauge", [(String::new(), held)]);
+        text.family("levee_repair_held", "gauge", [(labels!(), held)]);
     }
     text
 }
 
-/// One metric, with a row for each set of labels.
-fn family<N: Display>(text: &mut String, name: &str, kind: &str, rows: impl IntoIterator<Item = (String, N)>) {
-    // Writing to a String does not fail.
-    let _ = writeln!(text, "# TYPE {name} {kind}");
-    for (labels, value) in rows {
-        let _ = writeln!(text, "{name}{labels} {value}");
-    }
-}
-
-fn own(app: &App, text: &mut String) {
+fn own(app: &App, text: &mut Text) {
     let raft = app.raft.metrics().borrow_watched().clone();
     let [nodes, disks, volumes] = app.replicated.read(|state| state.counts());
     let counts = app.proposer.counts();
@@ -102,72 +94,68 @@ fn own(app: &App, text: &mut String) {
         ("failed_entries_total", "counter", counts.failures.load(Ordering::Relaxed)),
     ];
     for (name, kind, value) in rows {
-        family(text, &format!("levee_meta_{name}"), kind, [(String::new(), value)]);
+        text.family(&format!("levee_meta_{name}"), kind, [(labels!(), value)]);
     }
     let clock = clock::status();
-    family(text, "levee_meta_clock_error_seconds", "gauge", [(String::new(), clock.own_error_ms / 1000)]);
-    family(text, "levee_meta_clock_confirmed", "gauge", [(String::new(), u8::from(!clock.is_unconfirmed))]);
-    let _ = writeln!(text, "# TYPE levee_meta_commit_seconds histogram");
-    for (rest, value) in counts.commits.rows() {
-        let _ = writeln!(text, "levee_meta_commit_seconds{rest} {value}");
-    }
-    family(text, "levee_meta_requests_total", "counter", app.requests.rows());
+    text.family("levee_meta_clock_error_seconds", "gauge", [(labels!(), clock.own_error_ms / 1000)]);
+    text.family("levee_meta_clock_confirmed", "gauge", [(labels!(), u8::from(!clock.is_unconfirmed))]);
+    text.histogram("levee_meta_commit_seconds", &counts.commits.buckets(), counts.commits.sum_seconds());
+    text.family("levee_meta_requests_total", "counter", app.requests.rows());
     members_behind(app, &raft, text);
 }
 
 /// How many log entries each other member lacks; the leader alone knows.
-fn members_behind(app: &App, raft: &RaftMetrics<crate::raft::Types>, text: &mut String) {
+fn members_behind(app: &App, raft: &RaftMetrics<crate::raft::Types>, text: &mut Text) {
     let newest = raft.last_log_index.unwrap_or(0);
     let others = raft.replication.iter().flatten().filter(|(id, _)| **id != app.id);
     let rows = others.map(|(id, matched)| {
         let has = matched.map_or(0, |matched| matched.index);
-        (format!("{{member=\"{id}\"}}"), newest.saturating_sub(has))
+        (labels!(member = id), newest.saturating_sub(has))
     });
-    family(text, "levee_meta_member_behind_entries", "gauge", rows);
+    text.family("levee_meta_member_behind_entries", "gauge", rows);
 }
 
 /// Each with the severity that it has now.
-fn conditions(conditions: &[Condition], text: &mut String) {
+fn conditions(conditions: &[Condition], text: &mut Text) {
     let row = |c: &Condition| {
         let kind = format!("{:?}", c.kind).to_lowercase();
         let severity = format!("{:?}", c.severity).to_lowercase();
         let (subject, word) = (&c.subject, c.word.name());
-        (format!("{{kind=\"{kind}\",subject=\"{subject}\",condition=\"{word}\",severity=\"{severity}\"}}"), 1)
+        (labels!(kind = kind, subject = subject, condition = word, severity = severity), 1)
     };
-    family(text, "levee_condition", "gauge", conditions.iter().map(row));
+    text.family("levee_condition", "gauge", conditions.iter().map(row));
 }
 
-/// Names are plain: nothing in a label needs an escape.
-fn nodes_and_disks(view: &View<'_>, text: &mut String) {
+fn nodes_and_disks(view: &View<'_>, text: &mut Text) {
     let state = view.state;
     let node_state = |id| view.observed.node_state(id, view.now);
     let name = |id| state.node(id).map(|n| n.name.as_str()).unwrap_or_default();
     let up = |id| u64::from(node_state(id) == NodeState::Up);
-    family(text, "levee_node_up", "gauge", state.node_ids().map(|id| (format!("{{node=\"{}\"}}", name(id)), up(id))));
+    text.family("levee_node_up", "gauge", state.node_ids().map(|id| (labels!(node = name(id)), up(id))));
     let words = [(NodeState::Up, "up"), (NodeState::Unknown, "unknown"), (NodeState::Down, "down")];
     let nodes = state.node_ids().flat_map(|id| {
         let now = node_state(id);
-        let labels = move |word| format!("{{node=\"{}\",state=\"{word}\"}}", name(id));
+        let labels = move |word| labels!(node = name(id), state = word);
         words.iter().map(move |(state, word)| (labels(word), u64::from(*state == now)))
     });
-    family(text, "levee_node_state", "gauge", nodes);
+    text.family("levee_node_state", "gauge", nodes);
     let states = [(DiskState::InService, "in-service"), (DiskState::Draining, "draining"), (DiskState::Dead, "dead")];
     let disks = state.disks().flat_map(|(id, disk)| {
-        let labels = move |word| format!("{{disk=\"{id}\",node=\"{}\",state=\"{word}\"}}", name(disk.node));
+        let labels = move |word| labels!(disk = id, node = name(disk.node), state = word);
         states.iter().map(move |(s, word)| (labels(word), u64::from(*s == disk.state())))
     });
-    family(text, "levee_disk_state", "gauge", disks);
+    text.family("levee_disk_state", "gauge", disks);
     let serving = state.disks().map(|(id, disk)| {
-        let labels = format!("{{disk=\"{id}\",node=\"{}\"}}", name(disk.node));
+        let labels = labels!(disk = id, node = name(disk.node));
         (labels, u64::from(words::is_serving(view, id, disk)))
     });
-    family(text, "levee_disk_serving", "gauge", serving);
-    let replicas = state.disks().map(|(id, disk)| (format!("{{disk=\"{id}\"}}"), disk.needed()));
-    family(text, "levee_disk_replicas", "gauge", replicas);
+    text.family("levee_disk_serving", "gauge", serving);
+    let replicas = state.disks().map(|(id, disk)| (labels!(disk = id), disk.needed()));
+    text.family("levee_disk_replicas", "gauge", replicas);
 }
 
 /// Limits that are not set have no row.
-fn capacity(info: &CapacityInfo, text: &mut String) {
+fn capacity(info: &CapacityInfo, text: &mut Text) {
     let limits = info.limits;
     let level = info.level as u64;
     let rows: [(&str, Option<u64>); 9] = [
@@ -182,7 +170,7 @@ fn capacity(info: &CapacityInfo, text: &mut String) {
         ("levee_provisionable_bytes", info.provisionable),
     ];
     for (name, value) in rows {
-        family(text, name, "gauge", value.map(|value| (String::new(), value)));
+        text.family(name, "gauge", value.map(|value| (labels!(), value)));
     }
     let of_classes: [(&str, OfClass); 4] = [
         ("levee_class_capacity_bytes", |class| class.capacity),
@@ -191,37 +179,37 @@ fn capacity(info: &CapacityInfo, text: &mut String) {
         ("levee_class_level", |class| class.level as u64),
     ];
     for (name, value) in of_classes {
-        let rows = info.classes.iter().map(|class| (format!("{{class=\"{}\"}}", class.class.name()), value(class)));
-        family(text, name, "gauge", rows);
+        let rows = info.classes.iter().map(|class| (labels!(class = class.class.name()), value(class)));
+        text.family(name, "gauge", rows);
     }
-    let room = |class: &ClassCapacity| Some((format!("{{class=\"{}\"}}", class.class.name()), class.room?.bytes));
-    family(text, "levee_class_room_bytes", "gauge", info.classes.iter().filter_map(room));
+    let room = |class: &ClassCapacity| Some((labels!(class = class.class.name()), class.room?.bytes));
+    text.family("levee_class_room_bytes", "gauge", info.classes.iter().filter_map(room));
 }
 
 type OfSpace = fn(&VolumeSpace) -> u64;
 
-fn space(state: &state::State, measured: &Measurement, text: &mut String) {
-    let deleted = measured.deleted_parents.map(|bytes| (String::new(), bytes));
-    family(text, "levee_deleted_parents_on_disks_bytes", "gauge", deleted);
+fn space(state: &state::State, measured: &Measurement, text: &mut Text) {
+    let deleted = measured.deleted_parents.map(|bytes| (labels!(), bytes));
+    text.family("levee_deleted_parents_on_disks_bytes", "gauge", deleted);
     let numbers: [(&str, OfSpace); 2] =
         [("levee_volume_stored_bytes", |it| it.stored), ("levee_volume_on_disks_bytes", |it| it.on_disks)];
     for (name, number) in numbers {
         let largest = measured.largest.iter().filter_map(|id| Some((state.volume(*id)?, measured.volumes.get(id)?)));
         let rows = largest.filter(|(volume, _)| !volume.is_hidden());
-        family(text, name, "gauge", rows.map(|(volume, it)| (format!("{{volume=\"{}\"}}", volume.name), number(it))));
+        text.family(name, "gauge", rows.map(|(volume, it)| (labels!(volume = volume.name), number(it))));
     }
 }
 
 type OfClass = fn(&ClassCapacity) -> u64;
 
-fn storage_changes(state: &state::State, text: &mut String) {
+fn storage_changes(state: &state::State, text: &mut Text) {
     let changes = state.storage_changes().filter_map(|id| state.volume(id)?.storage_change.as_ref());
     let paused = changes.clone().filter(|change| change.paused.is_some()).count();
     let rows = [("running", changes.count() - paused), ("paused", paused)];
-    family(text, "levee_storage_changes", "gauge", rows.map(|(word, count)| (format!("{{state=\"{word}\"}}"), count)));
+    text.family("levee_storage_changes", "gauge", rows.map(|(word, count)| (labels!(state = word), count)));
 }
 
-fn packs(view: &View<'_>, text: &mut String) {
+fn packs(view: &View<'_>, text: &mut Text) {
     let (survey, degraded) = (&view.observed.packs, health::packs::degraded(view));
     let rows = [
         ("levee_packs", survey.packs),
@@ -232,37 +220,37 @@ fn packs(view: &View<'_>, text: &mut String) {
         ("levee_packs_unreadable", degraded.values().map(|volume| u64::from(volume.unreadable)).sum()),
     ];
     for (name, value) in rows {
-        family(text, name, "gauge", [(String::new(), value)]);
+        text.family(name, "gauge", [(labels!(), value)]);
     }
 }
 
-fn trash(state: &state::State, text: &mut String) {
+fn trash(state: &state::State, text: &mut Text) {
     let copies: u64 = state.trash().map(|(_, volume)| volume.chunks.len() as u64 * u64::from(volume.copies)).sum();
     let packed: u64 = state.trash().filter_map(|(_, volume)| state.cold_info(volume)).map(|cold| cold.disk_bytes).sum();
-    family(text, "levee_trash_volumes", "gauge", [(String::new(), state.trash().len() as u64)]);
-    family(text, "levee_trash_allocated_bytes", "gauge", [(String::new(), copies * levee_proto::CHUNK_SIZE + packed)]);
+    text.family("levee_trash_volumes", "gauge", [(labels!(), state.trash().len() as u64)]);
+    text.family("levee_trash_allocated_bytes", "gauge", [(labels!(), copies * levee_proto::CHUNK_SIZE + packed)]);
 }
 
-fn backups(view: &View<'_>, text: &mut String) {
+fn backups(view: &View<'_>, text: &mut Text) {
     let state = view.state;
-    let schedules = || state.schedules().map(|one| (format!("{{schedule=\"{}\"}}", one.schedule.name), one));
+    let schedules = || state.schedules().map(|one| (labels!(schedule = one.schedule.name), one));
     let is_overdue = |one| u64::from(health::schedules::overdue(one, view.now_ms).is_some());
-    family(text, "levee_schedule_overdue", "gauge", schedules().map(|(labels, one)| (labels, is_overdue(one))));
+    text.family("levee_schedule_overdue", "gauge", schedules().map(|(labels, one)| (labels, is_overdue(one))));
     let uncovered = schedules().map(|(labels, one)| (labels, state.uncovered_volumes(one).len()));
-    family(text, "levee_schedule_uncovered_volumes", "gauge", uncovered);
+    text.family("levee_schedule_uncovered_volumes", "gauge", uncovered);
     let last = state.volume_ids().filter_map(|id| {
         let volume = state.volume(id).filter(|volume| !volume.is_hidden())?;
         let seconds = volume.last_backup.as_ref()?.taken_ms / 1000;
-        Some((format!("{{volume=\"{}\"}}", volume.name), seconds))
+        Some((labels!(volume = volume.name), seconds))
     });
-    family(text, "levee_volume_last_backup_timestamp_seconds", "gauge", last);
+    text.family("levee_volume_last_backup_timestamp_seconds", "gauge", last);
     let age = state.meta_backup_status(view.now_ms).age_seconds;
-    family(text, "levee_meta_backup_age_seconds", "gauge", age.map(|age| (String::new(), age)));
+    text.family("levee_meta_backup_age_seconds", "gauge", age.map(|age| (labels!(), age)));
 }
 
 type OfGroup = fn(&ReplicationGroup) -> Option<f64>;
 
-fn replication(groups: &[ReplicationGroup], text: &mut String) {
+fn replication(groups: &[ReplicationGroup], text: &mut Text) {
     let numbers: [(&str, &str, OfGroup); 6] = [
         ("levee_replication_lag_seconds", "gauge", |group| group.lag_ms.map(|ms| ms as f64 / 1000.0)),
         ("levee_replication_interval_seconds", "gauge", |group| Some(group.settings.interval_seconds as f64)),
@@ -272,8 +260,8 @@ fn replication(groups: &[ReplicationGroup], text: &mut String) {
         ("levee_replication_sent_bytes_total", "counter", |group| Some(group.sent_bytes as f64)),
     ];
     for (name, kind, number) in numbers {
-        let labels = |group: &ReplicationGroup| format!("{{group=\"{}\",role=\"{}\"}}", group.name, group.role.name());
-        family(text, name, kind, groups.iter().filter_map(|group| Some((labels(group), number(group)?))));
+        let labels = |group: &ReplicationGroup| labels!(group = group.name, role = group.role.name());
+        text.family(name, kind, groups.iter().filter_map(|group| Some((labels(group), number(group)?))));
     }
 }
 
@@ -285,7 +273,7 @@ fn has_series(state: &state::State, id: levee_proto::VolumeId) -> bool {
 }
 
 /// Detached volumes have rows only while something is wrong with them, since there may be a million.
-fn redundancy(view: &View<'_>, text: &mut String) {
+fn redundancy(view: &View<'_>, text: &mut Text) {
     let served = view.reports().map(|(id, _)| (id, view.redundancy(id)));
     let all: BTreeMap<_, _> = served.chain(view.at_risk()).filter(|(id, _)| has_series(view.state, *id)).collect();
     let numbers: [(&str, OfCopies); 5] = [
@@ -296,14 +284,14 @@ fn redundancy(view: &View<'_>, text: &mut String) {
         ("levee_volume_unconfirmed", |it| it.unconfirmed.into()),
     ];
     for (name, number) in numbers {
-        let row = |(id, it): (&_, _)| Some((format!("{{volume=\"{}\"}}", view.state.volume(*id)?.name), number(it)));
-        family(text, name, "gauge", all.iter().filter_map(row));
+        let row = |(id, it): (&_, _)| Some((labels!(volume = view.state.volume(*id)?.name), number(it)));
+        text.family(name, "gauge", all.iter().filter_map(row));
     }
 }
 
 type Number = fn(&VolumeReport) -> u64;
 
-fn volumes(state: &state::State, reports: &[(levee_proto::VolumeId, &VolumeReport)], text: &mut String) {
+fn volumes(state: &state::State, reports: &[(levee_proto::VolumeId, &VolumeReport)], text: &mut Text) {
     let numbers: [(&str, &str, Number); 5] = [
         ("levee_repair_leaving_replicas", "gauge", |r| r.leaving_replicas.into()),
         ("levee_repair_copied_bytes", "gauge", |r| r.copied_bytes),
@@ -314,20 +302,20 @@ fn volumes(state: &state::State, reports: &[(levee_proto::VolumeId, &VolumeRepor
     for (name, kind, number) in numbers {
         let rows = reports.iter().filter_map(|(id, report)| {
             let volume = &state.volume(*id)?.name;
-            Some((format!("{{volume=\"{volume}\"}}"), number(report)))
+            Some((labels!(volume = volume), number(report)))
         });
-        family(text, name, kind, rows);
+        text.family(name, kind, rows);
     }
 }
 
 type Total = fn(&ProjectUsage) -> f64;
 
-fn projects(all: &[ProjectInfo], text: &mut String) {
+fn projects(all: &[ProjectInfo], text: &mut Text) {
     let row = |project: &ProjectInfo, (resource, amount): (&Resource, &u64)| {
-        (format!("{{project=\"{}\",resource=\"{}\"}}", project.name, resource.name()), *amount)
+        (labels!(project = project.name, resource = resource.name()), *amount)
     };
-    family(text, "levee_project_used", "gauge", all.iter().flat_map(|p| p.used.iter().map(move |one| row(p, one))));
-    family(text, "levee_project_quota", "gauge", all.iter().flat_map(|p| p.quotas.iter().map(move |one| row(p, one))));
+    text.family("levee_project_used", "gauge", all.iter().flat_map(|p| p.used.iter().map(move |one| row(p, one))));
+    text.family("levee_project_quota", "gauge", all.iter().flat_map(|p| p.quotas.iter().map(move |one| row(p, one))));
     let totals: [(&str, Total); 6] = [
         ("levee_project_provisioned_byte_hours_total", |usage| usage.provisioned_byte_hours),
         ("levee_project_stored_byte_hours_total", |usage| usage.stored_byte_hours),
@@ -337,6 +325,6 @@ fn projects(all: &[ProjectInfo], text: &mut String) {
         ("levee_project_write_bytes_total", |usage| usage.io.write_bytes as f64),
     ];
     for (name, total) in totals {
-        family(text, name, "counter", all.iter().map(|p| (format!("{{project=\"{}\"}}", p.name), total(&p.usage))));
+        text.family(name, "counter", all.iter().map(|p| (labels!(project = p.name), total(&p.usage))));
     }
 }

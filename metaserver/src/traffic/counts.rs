@@ -2,6 +2,8 @@
 //!
 //! Labels are bounded: routes are those of the API, never paths that somebody asked for.
 
+use levee_listener::labels;
+use levee_listener::metrics::Labels;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -26,18 +28,18 @@ impl Histogram {
         self.sum_us.fetch_add(took, Ordering::Relaxed);
     }
 
-    /// Rows of a Prometheus histogram: what is added to the name, and the value.
-    pub fn rows(&self) -> Vec<(String, f64)> {
+    /// The upper bounds in seconds, with the cumulative counts.
+    pub fn buckets(&self) -> Vec<(String, u64)> {
         let mut count = 0;
-        let mut rows = Vec::with_capacity(BOUNDS_US.len() + 3);
-        for (i, bucket) in self.buckets.iter().enumerate() {
+        let bucket = |(i, bucket): (usize, &AtomicU64)| {
             count += bucket.load(Ordering::Relaxed);
-            let end = BOUNDS_US.get(i).map_or("+Inf".to_string(), |us| (*us as f64 / 1e6).to_string());
-            rows.push((format!("_bucket{{le=\"{end}\"}}"), count as f64));
-        }
-        rows.push(("_sum".into(), self.sum_us.load(Ordering::Relaxed) as f64 / 1e6));
-        rows.push(("_count".into(), count as f64));
-        rows
+            (BOUNDS_US.get(i).map_or("+Inf".to_string(), |us| (*us as f64 / 1e6).to_string()), count)
+        };
+        self.buckets.iter().enumerate().map(bucket).collect()
+    }
+
+    pub fn sum_seconds(&self) -> f64 {
+        self.sum_us.load(Ordering::Relaxed) as f64 / 1e6
     }
 }
 
@@ -52,10 +54,10 @@ impl Requests {
     }
 
     /// Labels and values.
-    pub fn rows(&self) -> Vec<(String, u64)> {
+    pub fn rows(&self) -> Vec<(Labels, u64)> {
         let counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let row = |((method, route, status), count): (&(&str, String, u16), &u64)| {
-            (format!("{{method=\"{method}\",route=\"{route}\",status=\"{status}\"}}"), *count)
+            (labels!(method = method, route = route, status = status), *count)
         };
         counts.iter().map(row).collect()
     }
@@ -71,12 +73,9 @@ mod tests {
         for us in [100, 500, 501, 9_000_000] {
             histogram.add(Duration::from_micros(us));
         }
-        let rows: BTreeMap<_, _> = histogram.rows().into_iter().collect();
-        assert_eq!(rows["_bucket{le=\"0.0005\"}"], 2.0);
-        assert_eq!(rows["_bucket{le=\"0.001\"}"], 3.0);
-        assert_eq!(rows["_bucket{le=\"5\"}"], 3.0);
-        assert_eq!(rows["_bucket{le=\"+Inf\"}"], 4.0);
-        assert_eq!((rows["_count"], rows["_sum"]), (4.0, 9.001101));
+        let buckets: BTreeMap<_, _> = histogram.buckets().into_iter().collect();
+        assert_eq!(["0.0005", "0.001", "5", "+Inf"].map(|bound| buckets[bound]), [2, 3, 3, 4]);
+        assert_eq!(histogram.sum_seconds(), 9.001101);
     }
 
     #[test]
@@ -86,7 +85,7 @@ mod tests {
         requests.add("GET", "/v1/volumes", 200);
         requests.add("GET", "/v1/volumes", 503);
         let rows = requests.rows();
-        assert_eq!(rows[0], ("{method=\"GET\",route=\"/v1/volumes\",status=\"200\"}".into(), 2));
+        assert_eq!(rows[0], (labels!(method = "GET", route = "/v1/volumes", status = 200), 2));
         assert_eq!(rows.len(), 2);
     }
 }

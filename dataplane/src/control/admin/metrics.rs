@@ -7,9 +7,10 @@ use crate::disks::ShardReport;
 use crate::stats::{IoSnapshot, KINDS};
 use crate::volume::VolumeStatus;
 use levee_core::shared::SharedReport;
+use levee_listener::labels;
+use levee_listener::metrics::{Labels, Text};
 use levee_proto::api::{ChunkLoad, LinkReport, MEASURE_NAMES, PackReport, Throttled, VolumeLoad};
 use std::collections::BTreeMap;
-use std::fmt::{Display, Write};
 use std::path::PathBuf;
 
 /// All metrics of the daemon. `paths`: of its disks, by position, and whether each has `failed`.
@@ -31,55 +32,26 @@ pub fn render(cores: &[CoreReport], paths: &Paths, failed: &[bool], cache: Share
     shards(&mut out, paths, cores);
     links(&mut out, &seen(cores));
     shared(&mut out, cache);
-    out.counter("levee_memory_allocations_total", "Allocations by the cores.", [(String::new(), allocations())]);
+    out.counter("levee_memory_allocations_total", "Allocations by the cores.", [(labels!(), allocations())]);
     out.0
 }
 
 /// A metric: its name, what it says, and where its value comes from.
 type Metric<T, V> = (&'static str, &'static str, fn(&T) -> V);
 
-/// The text so far.
-#[derive(Default)]
-struct Text(String);
-
-impl Text {
-    fn family<V: Display>(
-        &mut self,
-        name: &str,
-        kind: &str,
-        help: &str,
-        samples: impl IntoIterator<Item = (String, V)>,
-    ) {
-        let _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}");
-        for (labels, value) in samples {
-            let _ = writeln!(self.0, "{name}{{{labels}}} {value}");
-        }
-    }
-
-    fn gauge<V: Display>(&mut self, name: &str, help: &str, samples: impl IntoIterator<Item = (String, V)>) {
-        self.family(name, "gauge", help, samples);
-    }
-
-    fn counter<V: Display>(&mut self, name: &str, help: &str, samples: impl IntoIterator<Item = (String, V)>) {
-        self.family(name, "counter", help, samples);
-    }
+fn volume_label(v: &VolumeStatus) -> Labels {
+    labels!(volume = v.name)
 }
 
-fn volume_label(v: &VolumeStatus) -> String {
-    format!("volume=\"{}\"", v.name)
-}
-
-/// A disk is named by its path, in which some characters need an escape.
-fn disk_label(path: &std::path::Path) -> String {
-    let path = path.display().to_string().replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
-    format!("disk=\"{path}\"")
+fn disk_label(path: &std::path::Path) -> Labels {
+    labels!(disk = path.display())
 }
 
 fn requests(out: &mut Text, volumes: &[&VolumeStatus]) {
     let per_kind = |value: fn(&IoSnapshot) -> f64| {
         let of = move |v: &&VolumeStatus| {
             let label = volume_label(v);
-            let sample = |(io, kind)| (format!("{label},kind=\"{kind}\""), value(io));
+            let sample = |(io, kind)| (labels!(label; kind = kind), value(io));
             v.io.iter().zip(KINDS).map(sample).collect::<Vec<_>>()
         };
         volumes.iter().flat_map(of).collect::<Vec<_>>()
@@ -102,7 +74,7 @@ fn parts(out: &mut Text, volumes: &[&VolumeStatus]) {
     let of = |v: &&VolumeStatus| {
         let label = volume_label(v);
         let parts = v.io.iter().zip(&KINDS[..2]).flat_map(|(io, kind)| io.parts.named().map(move |part| (kind, part)));
-        let line = |(kind, (part, ns))| (format!("{label},kind=\"{kind}\",part=\"{part}\""), ns as f64 / 1e9);
+        let line = |(kind, (part, ns))| (labels!(label; kind = kind, part = part), ns as f64 / 1e9);
         parts.map(line).collect::<Vec<_>>()
     };
     let help = "Time that all requests took together, by part: see `levee volume show --latency`.";
@@ -166,8 +138,7 @@ fn limits(out: &mut Text, volumes: &[&VolumeStatus]) {
     let help = "Time during which at least one request waited for an I/O limit.";
     out.counter("levee_volume_throttled_seconds_total", help, of(|t| t.total_ms as f64 / 1e3));
     let rates = volumes.iter().flat_map(|v| {
-        let sample =
-            move |(name, rate): (&str, Option<u64>)| Some((format!("{},measure=\"{name}\"", volume_label(v)), rate?));
+        let sample = move |(name, rate): (&str, Option<u64>)| Some((labels!(volume_label(v); measure = name), rate?));
         MEASURE_NAMES.into_iter().zip(v.limits.each()).filter_map(sample)
     });
     out.gauge("levee_volume_io_limit", "Requests or bytes per second that a volume may sustain now.", rates);
@@ -190,7 +161,7 @@ fn disks(out: &mut Text, paths: &Paths, cores: &[CoreReport], failed: &[bool]) {
     out.counter("levee_disk_read_errors_total", "Reads that the disk answered with an error.", errors);
     let both = |read: Samples, write: Samples| {
         let of = |kind: &str, samples: Samples| {
-            samples.into_iter().map(|(label, n)| (format!("{label},kind=\"{kind}\""), n)).collect::<Vec<_>>()
+            samples.into_iter().map(|(label, n)| (labels!(label; kind = kind), n)).collect::<Vec<_>>()
         };
         [of("read", read), of("write", write)].concat()
     };
@@ -201,7 +172,7 @@ fn disks(out: &mut Text, paths: &Paths, cores: &[CoreReport], failed: &[bool]) {
 }
 
 /// Labels and values.
-type Samples = Vec<(String, u64)>;
+type Samples = Vec<(Labels, u64)>;
 
 /// What guests do, over about ten seconds.
 fn load(out: &mut Text, volumes: &[&VolumeStatus]) {
@@ -217,7 +188,7 @@ fn load(out: &mut Text, volumes: &[&VolumeStatus]) {
     }
     let hot = |v: &&VolumeStatus| {
         let label = volume_label(v);
-        let of = |c: &ChunkLoad| (format!("{label},chunk=\"{}\"", c.index), c.load.requests());
+        let of = |c: &ChunkLoad| (labels!(label; chunk = c.index), c.load.requests());
         v.report.load.hot.iter().map(of).collect::<Vec<_>>()
     };
     let help = "Requests a second to the volume's busiest chunks.";
@@ -226,7 +197,7 @@ fn load(out: &mut Text, volumes: &[&VolumeStatus]) {
 
 /// How this node sees the others.
 fn links(out: &mut Text, links: &[LinkReport]) {
-    let label = |l: &LinkReport| format!("node=\"{}\"", l.node);
+    let label = |l: &LinkReport| labels!(node = l.node);
     let up = links.iter().map(|l| (label(l), u8::from(l.up)));
     out.gauge("levee_link_up", "1 while another node that stores data answers over a data link.", up);
     let rdma = links.iter().filter(|l| l.up).map(|l| (label(l), u8::from(l.rdma)));
@@ -236,11 +207,11 @@ fn links(out: &mut Text, links: &[LinkReport]) {
 }
 
 fn shards(out: &mut Text, paths: &Paths, cores: &[CoreReport]) {
-    let all: Vec<(String, &ShardReport)> = paths
+    let all: Vec<(Labels, &ShardReport)> = paths
         .iter()
         .flat_map(|(i, path)| cores.iter().filter_map(move |c| c.disks.get(i)).map(move |share| (path, share)))
         .flat_map(|(path, share)| share.shards.iter().map(move |s| (path, s)))
-        .map(|(path, s)| (format!("{},shard=\"{}\"", disk_label(path), s.number), s))
+        .map(|(path, s)| (labels!(disk_label(path); shard = s.number), s))
         .collect();
     let of = |value: fn(&ShardReport) -> f64| all.iter().map(move |(label, s)| (label.clone(), value(s)));
     let usage: [Metric<ShardReport, f64>; 6] = [
@@ -261,13 +232,13 @@ fn shards(out: &mut Text, paths: &Paths, cores: &[CoreReport]) {
 
 fn shared(out: &mut Text, report: SharedReport) {
     let blocks = [("hit", report.hits), ("wait", report.waits), ("miss", report.misses)];
-    let of = blocks.map(|(outcome, count)| (format!("outcome=\"{outcome}\""), count));
+    let of = blocks.map(|(outcome, count)| (labels!(outcome = outcome), count));
     let help = "Blocks of snapshots that clones asked for: remembered, being read for another, or read.";
     out.counter("levee_shared_cache_blocks_total", help, of);
     let sizes = [("used", report.bytes), ("capacity", report.capacity)];
     for (name, bytes) in sizes {
         let help = "Memory for blocks of snapshots that clones have read.";
-        out.gauge(&format!("levee_shared_cache_{name}_bytes"), help, [(String::new(), bytes)]);
+        out.gauge(&format!("levee_shared_cache_{name}_bytes"), help, [(labels!(), bytes)]);
     }
 }
 
@@ -298,11 +269,6 @@ mod tests {
         let gone: Vec<_> = documented.difference(&exported).collect();
         assert!(missing.is_empty(), "add to \"Storage daemon\" in docs/reference/metrics.md: {missing:?}");
         assert!(gone.is_empty(), "docs/reference/metrics.md names what the daemon does not export: {gone:?}");
-    }
-
-    #[test]
-    fn labels_are_escaped() {
-        assert_eq!(disk_label("/a \"b\"\\".as_ref()), r#"disk="/a \"b\"\\""#);
     }
 
     #[test]
