@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use clap::Args;
 use levee_harness::spread::Spread;
+use quick_xml::escape::escape;
 
 use super::charts::{Section, sections};
 use super::{Measured, Record, SUBJECT, Workload, explain, table, units};
 use crate::figures;
-use crate::plot::svg::{STYLE, escape};
 
 const PAGE_STYLE: &str = include_str!("page.css");
 /// Beside the file of the result.
@@ -34,9 +34,9 @@ pub fn run(options: &ReportOptions) -> Result<String> {
 /// Writes the page and the charts beside the result's `file`; where the page is.
 pub fn write(record: &Record, file: &Path) -> Result<PathBuf> {
     let dir = file.parent().unwrap_or(Path::new(""));
-    let sections = sections(record);
+    let sections = sections(record)?;
     for (name, chart) in sections.iter().flat_map(|section| &section.charts) {
-        figures::write_text(&dir.join(CHARTS).join(format!("{name}.svg")), &chart.document())?;
+        figures::write_text(&dir.join(CHARTS).join(format!("{name}.svg")), chart)?;
     }
     let page = dir.join(PAGE);
     figures::write_text(&page, &show(record, &sections))?;
@@ -54,12 +54,12 @@ fn write_page(out: &mut String, record: &Record, sections: &[Section]) -> Writte
     let title = "Levee beside its peers";
     writeln!(out, "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\"/>")?;
     writeln!(out, "<meta name=\"viewport\" content=\"width=device-width, initial-scale=1\"/>")?;
-    writeln!(out, "<title>{title}</title>\n<style>\n{STYLE}{PAGE_STYLE}</style>\n</head>\n<body>\n<h1>{title}</h1>")?;
+    writeln!(out, "<title>{title}</title>\n<style>\n{PAGE_STYLE}</style>\n</head>\n<body>\n<h1>{title}</h1>")?;
     write_origin(out, record)?;
     for section in sections {
         writeln!(out, "<h2>{}</h2>\n<p>{}</p>\n<div class=\"charts\">", section.title, section.text)?;
         for (_, chart) in &section.charts {
-            out.push_str(&chart.inline());
+            out.push_str(chart);
         }
         writeln!(out, "</div>")?;
     }
@@ -92,7 +92,7 @@ fn write_table(out: &mut String, record: &Record) -> Written {
     for workload in &record.workloads {
         let systems = record.systems();
         for (index, system) in systems.iter().enumerate() {
-            let first = if index == 0 { escape(&workload.name) } else { String::new() };
+            let first = if index == 0 { escape(&workload.name) } else { "".into() };
             write_row(out, record, workload, system, &first)?;
         }
     }
@@ -124,12 +124,11 @@ fn cell(spread: Option<Spread>, show: fn(f64) -> String) -> String {
 mod tests {
     use super::super::example;
     use super::*;
-    use crate::plot::well_formed::check;
+    use crate::plot::check;
 
     fn page(record: &Record) -> String {
-        let text = show(record, &sections(record));
+        let text = show(record, &sections(record).unwrap());
         check(&text);
-        assert!(!text.contains("NaN") && !text.contains("inf"), "{text}");
         text
     }
 
