@@ -8,7 +8,6 @@ mod claims;
 mod cluster;
 mod cold;
 mod dashboard;
-mod deprecated;
 mod document;
 mod events;
 mod extract;
@@ -67,8 +66,7 @@ use std::sync::Arc;
 /// The whole server; `raft` has the routes for the other members.
 pub fn router(app: Arc<App>, door: Door, raft: Router) -> Router {
     let registry::Parts { by_leader, by_any, document, mut policies } = routes::documented().into_parts();
-    let mut document = document::complete(&document, &policies);
-    let old_fields = Arc::new(deprecated::document(&mut document));
+    let document = document::complete(&document, &policies);
     let rules = Arc::new(validate::Rules::of(&document));
     let guard = Arc::new(authenticate::Guard { app: app.clone(), door });
     let confine = from_fn_with_state(app.clone(), scope::confine);
@@ -77,7 +75,6 @@ pub fn router(app: Arc<App>, door: Door, raft: Router) -> Router {
     let routes = by_leader
         .merge(by_any.route_layer(confine))
         .route_layer(from_fn_with_state(rules, validate::check))
-        .route_layer(from_fn_with_state(old_fields, deprecated::add_fields))
         .merge(routes::undocumented(Arc::new(document), &mut policies))
         .with_state(app.clone())
         .merge(raft)

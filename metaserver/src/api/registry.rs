@@ -4,7 +4,6 @@ use super::policy::{Policies, Policy, ServedBy};
 use crate::app::App;
 use axum::Router;
 use axum::http::Method;
-use axum::routing::MethodRouter;
 use levee_proto::api::Problem;
 use std::sync::Arc;
 use utoipa::OpenApi;
@@ -42,23 +41,11 @@ impl Registry {
             let described = methods.zip([&item.get, &item.post, &item.put, &item.patch, &item.delete]);
             described.filter(|(_, it)| it.is_some()).for_each(|(method, _)| self.policies.insert(method, path, policy));
         }
-        let router = self.router(policy);
-        *router = std::mem::take(router).routes(operation);
-    }
-
-    /// Adds a former `POST`, which keeps the policy of the `PATCH` that succeeds it.
-    pub fn add_deprecated(&mut self, path: &str, successor: &str, handler: MethodRouter<Arc<App>>) {
-        let policy = self.policies.get(&Method::PATCH, successor).expect("the successor is declared first");
-        self.policies.insert(Method::POST, path, policy);
-        let router = self.router(policy);
-        *router = std::mem::take(router).route(path, handler);
-    }
-
-    fn router(&mut self, policy: Policy) -> &mut OpenApiRouter<Arc<App>> {
-        match policy.served_by {
+        let router = match policy.served_by {
             ServedBy::Leader => &mut self.by_leader,
             ServedBy::AnyMember => &mut self.by_any,
-        }
+        };
+        *router = std::mem::take(router).routes(operation);
     }
 
     pub fn into_parts(self) -> Parts {

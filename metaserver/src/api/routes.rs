@@ -9,10 +9,10 @@ use super::policy::Traffic::{Ordinary, Polls, Renewals, Routine, Steps};
 use super::policy::{Policies, Policy};
 use super::registry::Registry;
 use super::{
-    batches, capacity, certificates, claims, cluster, cold, dashboard, deprecated, document, events, families,
-    gateways, health, images, initiators, jobs, keys, load, maintenance, members, meta_backup, metrics, migration,
-    nodes, operate, placement, projects, qos, rebalance, recovery, relay, repair, replication, replicator, salvage,
-    schedules, security, snapshots, storage, targets, tokens, trash, volumes, watch,
+    batches, capacity, certificates, claims, cluster, cold, dashboard, document, events, families, gateways, health,
+    images, initiators, jobs, keys, load, maintenance, members, meta_backup, metrics, migration, nodes, operate,
+    placement, projects, qos, rebalance, recovery, relay, repair, replication, replicator, salvage, schedules,
+    security, snapshots, storage, targets, tokens, trash, volumes, watch,
 };
 use crate::app::App;
 use axum::Router;
@@ -50,7 +50,6 @@ pub fn documented() -> Registry {
         of_daemons,
     ];
     subjects.into_iter().for_each(|declare| declare(&mut registry));
-    deprecated::declare(&mut registry);
     registry
 }
 

@@ -101,3 +101,15 @@ async fn lists_are_filtered_by_labels() {
         }
     }
 }
+
+#[tokio::test]
+async fn only_browsers_need_the_json_content_type() {
+    let group = Group::start(1, &PATIENT).await;
+    let url = &group.members[0].url;
+    for (origin, expected) in [(None, 200), (Some(url.as_str()), 415), (Some("https://other.example"), 403)] {
+        let request = group.http.patch(format!("{url}/v1/placement")).body("{}");
+        let request = origin.iter().fold(request, |request, origin| request.header("origin", *origin));
+        let response = request.header("content-type", "application/x-www-form-urlencoded").send().await.unwrap();
+        assert_eq!(response.status(), expected, "{origin:?}");
+    }
+}

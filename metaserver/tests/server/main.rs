@@ -6,7 +6,6 @@ mod capacity;
 mod clock;
 mod common;
 mod conventions;
-mod deprecated;
 mod detach;
 mod directories;
 mod features;

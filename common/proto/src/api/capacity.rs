@@ -89,7 +89,7 @@ pub struct CapacityInfo {
     /// The same for each class that has disks in service.
     #[serde(default)]
     pub classes: Vec<ClassCapacity>,
-    /// Absent until all disks in service have reported, and before release 0.4.0.
+    /// Absent until all disks in service have reported.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub room: Option<Room>,
 }

@@ -20,7 +20,7 @@ pub struct Health {
     pub summary: String,
     /// Sorted by severity, the worst first.
     pub conditions: Vec<Condition>,
-    /// Of all volumes, including the trash and deleted ones that clones read. Absent before release 0.4.0.
+    /// Of all volumes, including the trash and deleted ones that clones read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub degraded_chunks: Option<u64>,
     /// Those of them that lack a quorum.

@@ -105,7 +105,7 @@ pub struct RelocatedChunk {
 pub struct MoveReplica {
     pub volume: VolumeId,
     pub replica: ReplicaId,
-    /// Of its chunk; absent before release 0.4.0.
+    /// Of its chunk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<u32>,
 }

@@ -264,7 +264,6 @@ pub struct ExportedVolume {
     /// Name of the node whose target has claimed it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// Absent with meta servers of release 0.3.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity: Option<super::DiskIdentity>,
 }
@@ -291,7 +290,6 @@ pub struct Portal {
     /// As in [`SetPortal`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub other_addresses: Vec<String>,
-    /// Absent with meta servers of release 0.3.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub load: Option<TargetLoad>,
 }

@@ -29,7 +29,7 @@ pub struct BeginJob {
     /// Human-readable name of the client: its process and host.
     pub by: String,
     /// The stream that is imported. A new job with `complete` above 0 resumes an interrupted import of the same stream,
-    /// and is refused unless that one got as far. Needs meta servers of release 0.3.0.
+    /// and is refused unless that one got as far.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stream: Option<StreamProgress>,
 }

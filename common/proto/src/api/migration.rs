@@ -60,7 +60,7 @@ pub struct StandbyIntent {
     /// As in [`super::VolumeInfo`]. Absent on the target, whose user starts before the source's has stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writer: Option<Writer>,
-    /// The serial number that guests see. Absent with meta servers up to release 0.3.0.
+    /// The serial number that guests see.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub serial: Option<String>,
 }

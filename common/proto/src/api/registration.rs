@@ -39,7 +39,7 @@ pub struct RegisterNode {
     /// What shows whether the meta servers know all that was given out.
     #[serde(default, skip_serializing_if = "Seen::is_nothing")]
     pub seen: Seen,
-    /// Its version and features; absent before release 0.3.0.
+    /// Its version and features. Without them, it is refused; only stored logs lack them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub software: Option<Software>,
 }

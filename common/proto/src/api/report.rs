@@ -41,10 +41,10 @@ pub struct Heartbeat {
     /// One for each served volume that has I/O limits.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub demands: Vec<IoDemand>,
-    /// Its version and features; absent before release 0.3.0.
+    /// Its version and features. Without them, the heartbeat is refused, unless it is the last one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub software: Option<Software>,
-    /// Copies that have lost entries of their index; at most [`MAX_DAMAGED_COPIES`]. Absent before release 0.3.0.
+    /// Copies that have lost entries of their index; at most [`MAX_DAMAGED_COPIES`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub damaged: Vec<DamagedCopy>,
     /// The last findings of gateways that have stopped; at most 128. They are repeated until a response arrives.
@@ -73,7 +73,7 @@ pub struct DiskUsage {
     pub failed: Option<String>,
     #[serde(default)]
     pub load: DiskLoad,
-    /// Absent before release 0.3.0.
+    /// Absent while none of its shards is open.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fill: Option<DiskFill>,
 }

@@ -31,8 +31,7 @@ pub enum SnapshotState {
 pub struct SnapshotInfo {
     pub volume: String,
     pub name: String,
-    /// Identifies its content across renames, clusters and recoveries of the meta servers. Absent until all meta
-    /// servers run release 0.3.0 or later.
+    /// Identifies its content across renames, clusters and recoveries of the meta servers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uuid: Option<Uuid>,
     /// The UUID of the original: its own, or that of the snapshot of which it was imported as a copy. Absent if that is
@@ -118,7 +117,7 @@ pub struct CreateSnapshots {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub protected: bool,
     /// Completes the import of a stream into a single volume: the `content` of the stream's snapshot, or the nil UUID
-    /// if that is unknown. Needs meta servers of release 0.3.0.
+    /// if that is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub content: Option<Uuid>,
 }

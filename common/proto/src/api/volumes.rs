@@ -220,7 +220,7 @@ pub struct VolumeInfo {
     /// Absent for a snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity: Option<Box<super::DiskIdentity>>,
-    /// Absent for a volume without chunks, and before release 0.4.0.
+    /// Absent for a volume without chunks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redundancy: Option<super::VolumeRedundancy>,
     /// Only on request (`space=true`), and absent until all its chunks have been measured.
@@ -273,7 +273,7 @@ pub struct AttachVolume {
     /// The id of the job on the volume; required while an import is in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<Uuid>,
-    /// Makes a temporary attachment, unless a user has attached the volume. Needs meta servers of release 0.3.0.
+    /// Makes a temporary attachment, unless a user has attached the volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub temporary: Option<TemporaryUse>,
     /// The caller attaches the volume for a session, so its request does not count for `unless_kept` of a detach.
@@ -341,7 +341,7 @@ pub struct OpenedVolume {
     /// The volume may have several users, so a gateway that was replaced must not return old data.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub confirm_reads: bool,
-    /// The serial number that guests see. Absent with meta servers up to release 0.3.0.
+    /// The serial number that guests see.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub serial: Option<String>,
 }

@@ -5,19 +5,15 @@ use crate::disks::device_of;
 use axum::Json;
 use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
-use axum::http::HeaderMap;
 use axum::response::Response;
-use levee_client::aliases::is_own_program;
 use levee_proto::api::{AddDisk, AddedDisk, DiskDetails, Page, Problem, ProblemKind, RemovedDisk, ReplicaSize};
 use levee_proto::{ChunkId, DiskId};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use std::time::Duration;
 use tokio::sync::{Semaphore, oneshot};
 
 /// Replicas in one page.
 pub const PAGE: usize = 4096;
-/// Replicas in the deprecated list that has no pages.
-const MAX_UNPAGED: usize = 16 * PAGE;
 const DEVICE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Bounds the threads that wait for hung devices.
 static DEVICE_READERS: Semaphore = Semaphore::const_new(16);
@@ -62,20 +58,10 @@ pub struct ReplicasQuery {
     after: Option<String>,
 }
 
-#[derive(Serialize)]
-pub struct Replicas {
-    #[serde(flatten)]
-    page: Page<ReplicaSize>,
-    /// Deprecated: the whole list, as release 0.1.0 had it. Only with the first page, and absent rather than cut short.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    replicas: Option<Vec<ReplicaSize>>,
-}
-
 pub async fn replicas(
     State(asks): State<Asks>,
-    headers: HeaderMap,
     query: Result<Query<ReplicasQuery>, QueryRejection>,
-) -> Result<Json<Replicas>, Response> {
+) -> Result<Json<Page<ReplicaSize>>, Response> {
     let Query(ReplicasQuery { after }) = query.map_err(|e| problem(ProblemKind::Invalid, &e.body_text()))?;
     let from = match after.as_deref() {
         None => (DiskId(0), ChunkId(0)),
@@ -83,23 +69,7 @@ pub async fn replicas(
             behind(after).ok_or_else(|| problem(ProblemKind::Invalid, "after must be the 'next' of an earlier page"))?
         }
     };
-    let page = ask(&asks, |answer| Ask::Replicas { from, answer }).await?;
-    let replicas = if after.is_none() && !is_own_program(&headers) { whole_list(&asks, &page).await? } else { None };
-    Ok(Json(Replicas { page, replicas }))
-}
-
-/// The first page and all that follow; none if there are more than [`MAX_UNPAGED`] replicas.
-async fn whole_list(asks: &Asks, first: &Page<ReplicaSize>) -> Result<Option<Vec<ReplicaSize>>, Response> {
-    let (mut all, mut next) = (first.items.clone(), first.next.clone());
-    while let Some(from) = next.as_deref().and_then(behind) {
-        if all.len() >= MAX_UNPAGED {
-            return Ok(None);
-        }
-        let page = ask(asks, |answer| Ask::Replicas { from, answer }).await?;
-        all.extend(page.items);
-        next = page.next;
-    }
-    Ok(Some(all))
+    ask(&asks, |answer| Ask::Replicas { from, answer }).await.map(Json)
 }
 
 /// Cuts a list that was read with one too many into a page.
