@@ -93,7 +93,7 @@ pub const QUORUM_PATIENCE: Duration = Duration::from_millis(1500);
 /// Pause between two looks at that, and between two lines about it in the log.
 pub const QUORUM_LOOK: Duration = Duration::from_millis(250);
 pub const QUORUM_REMINDER: Duration = Duration::from_secs(30);
-/// How long a leader that hands over may fall silent, and waits for the other one.
+/// Timeout of a leadership transfer, after which the leader stands for election again.
 pub const HANDOVER_WAIT: Duration = Duration::from_secs(4);
 /// Pause between two looks at what the group's membership needs.
 pub const MEMBERS_TICK: Duration = Duration::from_millis(500);

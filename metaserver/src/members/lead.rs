@@ -1,13 +1,14 @@
 //! Hands the leadership over to another member, for planned work on the leader's host.
 //!
-//! Members of earlier releases lack openraft's message for that. So the leader is silent until its lease expires,
-//! and then has the other one stand for election: a third member rarely gets ahead of it. Changes wait a little
-//! less than when a leader is lost.
+//! openraft stops proposals and heartbeats, and tells the target to stand at once. Members of 0.4.0 lack that request,
+//! and keep their leases. So the leader also repeats `/raft/stand`, which the target obeys when its lease has expired.
 
 use super::change::status;
 use crate::app::App;
-use crate::limits::{HANDOVER_WAIT, LEADER_RETRY, LEARNER_LAG, LEASE};
+use crate::limits::{HANDOVER_WAIT, LEADER_RETRY, LEARNER_LAG};
+use crate::raft::{Peer, Raft};
 use levee_proto::api::{MemberRole, MemberStatus, Problem, ProblemKind};
+use openraft::raft::TransferLeaderRequest;
 use openraft::rt::WatchReceiver;
 use tokio::time::{Instant, sleep};
 
@@ -22,19 +23,27 @@ pub async fn hand_over(app: &App, to: u64) -> Result<(), Problem> {
     let recorded = metrics.membership_config.membership().get_node(&to).map(|node| node.addr.clone());
     let peer = app.network.peer(to, recorded.as_deref().unwrap_or_default());
     tracing::info!("the leadership is handed over to meta server {to}");
-    app.directory().hush(metrics.current_term, HANDOVER_WAIT);
-    sleep(LEASE).await;
+    // A task of its own, because a transfer must also end if the client disconnects.
+    _ = tokio::spawn(transfer(app.raft.clone(), peer, app.id, to)).await;
+    let why = "it was not elected: `levee meta list` shows who leads; try again";
+    (app.leader() == Some(to))
+        .then_some(())
+        .ok_or_else(|| Problem::new(ProblemKind::Unavailable, format!("meta server {to} does not lead: {why}")))
+}
+
+async fn transfer(raft: Raft, peer: Peer, own: u64, to: u64) {
+    let leader = || raft.metrics().borrow_watched().current_leader;
+    _ = raft.trigger().transfer_leader(to).await;
     let end = Instant::now() + HANDOVER_WAIT;
-    // It refuses as long as it, or whoever is to vote for it, has heard this member too lately.
-    while app.leader().is_none_or(|leader| leader == app.id) && Instant::now() < end {
+    while leader().is_none_or(|leader| leader == own) && Instant::now() < end {
         peer.stand().await;
         sleep(LEADER_RETRY).await;
     }
-    let done = app.leader() == Some(to);
-    app.directory().speak();
-    let why = "it was not elected: `levee meta list` shows who leads; try again";
-    done.then_some(())
-        .ok_or_else(|| Problem::new(ProblemKind::Unavailable, format!("meta server {to} does not lead: {why}")))
+    if leader() == Some(own) {
+        // Without its timer, openraft never ends a failed transfer. A transfer to this member starts an election.
+        let vote = raft.metrics().borrow_watched().vote;
+        _ = raft.handle_transfer_leader(TransferLeaderRequest::new(vote, own, None)).await;
+    }
 }
 
 fn check(app: &App, to: u64) -> Result<(), Problem> {

@@ -1,19 +1,16 @@
 //! When a member tries to become the leader.
 //!
-//! openraft's own timer is off. Without a pre-vote, a member that was cut off comes back with a higher term and deposes
-//! a working leader, and members of earlier releases lack openraft's message for it. Here a member that has not heard a
-//! leader for the lease and a random delay first asks the others whether they have; only if a majority has not, it
-//! stands for election. A member that was stopped itself, so that the silence is its own, waits for another lease.
+//! A member that has not heard a leader for the lease and a random delay starts openraft's pre-vote, so that one which
+//! was cut off does not depose a working leader. openraft's own timer is off, because it lacks two rules: a member does
+//! not stand while its log is about an earlier member with its id, and one that was stopped itself, so that the silence
+//! is its own, waits for another lease.
 
-use super::messages::Canvass;
-use super::{LogId, LogStore, Membership, Network, Raft, Vote};
+use super::{LogId, LogStore, Network, Raft, Vote};
 use crate::limits::*;
 use openraft::ServerState;
 use openraft::rt::WatchReceiver;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
-use tokio::task::JoinSet;
 use uuid::Uuid;
 
 /// When a leader was heard last, and when this member last stood for election.
@@ -76,15 +73,13 @@ pub async fn run(raft: Raft, network: Network, log: LogStore, contact: Contact) 
             attempt = Instant::now() + delay();
             continue;
         }
-        if !alone
-            && (Instant::now() < attempt || !majority_is_without(&network, &metrics.membership_config, &log).await)
-        {
+        if !alone && Instant::now() < attempt {
             continue;
         }
         // Whoever wins is heard soon; else the next attempt comes after another delay.
         attempt = Instant::now() + VOTE_WAIT + delay();
         if contact.begin_election(Instant::now()) {
-            let _ = raft.trigger().elect(false).await;
+            let _ = raft.trigger().elect(!alone).await;
         }
         if alone {
             tokio::time::sleep(VOTE_WAIT).await;
@@ -107,40 +102,10 @@ fn delay() -> Duration {
     Duration::from_millis(ELECTION_DELAY_MS.start + drawn)
 }
 
-/// Whether most members have no leader either, and know no more than this one. One that hears a leader is enough to
-/// wait on, and soon to ask again: the old leader itself may take its time.
-async fn majority_is_without(network: &Network, membership: &Membership, log: &LogStore) -> bool {
-    let own = network.directory.own.id;
-    let last = log.last();
-    let mut asked = JoinSet::new();
-    let others: BTreeMap<u64, String> =
-        membership.nodes().filter(|(id, _)| **id != own).map(|(id, node)| (*id, node.addr.clone())).collect();
-    for (id, url) in others {
-        let peer = network.peer(id, &url);
-        asked.spawn(async move { (id, peer.canvass().await) });
-    }
-    let mut without = BTreeSet::from([own]);
-    let configs = membership.membership().get_joint_config();
-    let enough = |without: &BTreeSet<u64>| configs.iter().all(|c| without.intersection(c).count() * 2 > c.len());
-    // The old leader may not answer: nobody waits for it.
-    while let Some(answer) = asked.join_next().await {
-        let Ok((id, Some(Canvass { silent, last: theirs }))) = answer else { continue };
-        if !silent {
-            return false;
-        }
-        if theirs <= last {
-            without.insert(id);
-        }
-        if enough(&without) {
-            return true;
-        }
-    }
-    false
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::collections::BTreeSet;
 
     #[test]
     fn repeated_requests_do_not_interrupt_an_election() {

@@ -7,7 +7,9 @@ use super::messages::{AppendResponse, SnapshotPiece};
 use super::snapshot_file::SnapshotFile;
 use super::validate::{Refusal, Standing};
 use super::{Contact, Directory, LeaderId, LogId, LogStore, Raft, Types, Vote};
-use openraft::raft::{AppendEntriesRequest, AppendError, VoteRequest, VoteResponse};
+use openraft::raft::{
+    AppendEntriesRequest, AppendError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+};
 use std::sync::Arc;
 use tokio::sync::{Mutex, MutexGuard};
 
@@ -82,9 +84,14 @@ impl Gate {
     pub async fn vote(&self, rpc: VoteRequest<Types>) -> Answer<VoteResponse<Types>> {
         let (_turn, standing) = self.enter().await?;
         standing.check_vote_request(&rpc)?;
-        // A request that claims a transfer of leadership would bypass the lease, and no member makes such transfers.
-        let rpc = VoteRequest::new(rpc.vote, rpc.last_log_id);
         self.raft.vote(rpc).await.map(Ok).map_err(stopping)
+    }
+
+    /// openraft ignores a transfer unless it has this member's present vote. It takes no turn, because its target waits
+    /// for the leader's last entries.
+    pub async fn transfer(&self, rpc: TransferLeaderRequest<Types>) -> Answer<TransferLeaderResponse<Types>> {
+        self.standing(&None).await?.check_transfer(&rpc)?;
+        self.raft.handle_transfer_leader(rpc).await.map(Ok).map_err(stopping)
     }
 
     /// Whether a piece of a snapshot may be taken; answers this member's vote if it is not of a leader any more.

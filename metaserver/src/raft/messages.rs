@@ -17,7 +17,7 @@ pub const EXPECTED_HEADER: &str = "levee-expected-folder";
 /// Header of requests and responses with the log id of the sender's newest membership, as JSON.
 const MEMBERSHIP_HEADER: &str = "levee-membership";
 
-/// A member's answer to one that would like to lead.
+/// The response to a pre-vote.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Canvass {
     /// It hears no leader.
@@ -69,7 +69,7 @@ pub(super) fn identity(headers: &HeaderMap) -> Option<(Uuid, u32)> {
     Some((text(FOLDER_HEADER)?.parse().ok()?, text(LEVEL_HEADER)?.parse().ok()?))
 }
 
-/// None if the sender has no log, or is of an earlier release.
+/// None if the sender has no log.
 pub(super) fn membership_id(headers: &HeaderMap) -> Option<LogId> {
     serde_json::from_slice(headers.get(MEMBERSHIP_HEADER)?.as_bytes()).ok()
 }

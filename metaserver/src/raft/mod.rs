@@ -40,7 +40,7 @@ pub use level::{entry_level, too_old};
 pub use log::LogStore;
 pub use machine::{Machine, Replay, Replicated};
 pub use messages::{EXPECTED_HEADER, FOLDER_HEADER, FROM_HEADER, LEVEL_HEADER, TO_HEADER};
-pub use network::Network;
+pub use network::{Network, Peer};
 pub use pins::Pins;
 pub use proposer::Proposer;
 pub use receive::Receiver;

@@ -13,7 +13,10 @@ use levee_proto::api::{Hello, ProblemKind};
 use openraft::BasicNode;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
-use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest, VoteResponse};
+use openraft::raft::{
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
+};
 use serde::de::DeserializeOwned;
 use std::time::Duration;
 
@@ -127,7 +130,6 @@ impl Peer {
             return Err(unreachable(format!("{status}: {text}")));
         }
         known.map_err(unreachable)?;
-        // The form of the error differs between releases.
         let answer: Result<T, serde_json::Value> = serde_json::from_slice(&bytes).map_err(|e| NetworkError::new(&e))?;
         answer.map_err(unreachable)
     }
@@ -146,11 +148,6 @@ impl Peer {
         self.get("/raft/read-index", COMMIT_WAIT).await
     }
 
-    /// Whether it hears a leader; none if it does not answer, or must not count.
-    pub async fn canvass(&self) -> Option<Canvass> {
-        self.get("/raft/canvass", CANVASS_WAIT).await
-    }
-
     async fn get<T: DeserializeOwned>(&self, path: &str, timeout: Duration) -> Option<T> {
         let Ok(response) = self.request(reqwest::Method::GET, path, timeout).send().await else {
             self.directory.failed(self.target);
@@ -160,10 +157,9 @@ impl Peer {
         understood(response).await
     }
 
-    /// Has it stand for election; whether it does.
-    pub async fn stand(&self) -> bool {
-        let sent = self.request(reqwest::Method::POST, "/raft/stand", HELLO_WAIT).send().await;
-        sent.is_ok_and(|response| response.status().is_success())
+    /// Makes it stand for election, unless it hears a leader.
+    pub async fn stand(&self) {
+        _ = self.request(reqwest::Method::POST, "/raft/stand", HELLO_WAIT).send().await;
     }
 
     /// An answer counts only if it can be one: openraft believes it.
@@ -232,9 +228,6 @@ impl RaftNetworkV2<Types> for Peer {
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendResult<Types>, Failure> {
-        if self.directory.is_hushed(rpc.vote.leader_id.term) {
-            return Err(unreachable("the leadership is being handed over"));
-        }
         let asked = Asked { vote: rpc.vote, prev: rpc.prev_log_id, last: rpc.last_log_id() };
         let answer = self.call("/raft/append", serde_json::to_vec(&rpc), option.hard_ttl()).await?;
         self.sensible(self.check_appended(&asked, answer))
@@ -261,6 +254,21 @@ impl RaftNetworkV2<Types> for Peer {
         let answer: VoteResponse<Types> = self.call("/raft/vote", serde_json::to_vec(&rpc), option.hard_ttl()).await?;
         self.sensible(check_term(answer.vote.leader_id.term, Some(asked.leader_id.term)))?;
         Ok(answer)
+    }
+
+    async fn pre_vote(&mut self, rpc: VoteRequest<Types>, _: RPCOption) -> Result<VoteResponse<Types>, Failure> {
+        let canvass = self.get("/raft/canvass", CANVASS_WAIT).await;
+        let Canvass { silent, last } = canvass.ok_or_else(|| unreachable("no valid response to a pre-vote"))?;
+        // The response has no term, and openraft would adopt a higher one. The election itself reveals it.
+        Ok(VoteResponse::new(Vote::new(0, 0), last, silent && last <= rpc.last_log_id))
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        rpc: TransferLeaderRequest<Types>,
+        option: RPCOption,
+    ) -> Result<TransferLeaderResponse<Types>, Failure> {
+        self.call("/raft/transfer", serde_json::to_vec(&rpc), option.hard_ttl()).await
     }
 
     fn backoff(&self) -> Option<Backoff> {

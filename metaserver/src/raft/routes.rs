@@ -20,7 +20,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use levee_proto::api::{Hello, ProblemKind};
-use openraft::raft::{AppendEntriesRequest, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
 use openraft::rt::WatchReceiver;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -48,6 +48,7 @@ pub fn router(local: Local, extra: Router) -> Router {
         .route("/raft/snapshot", post(snapshot))
         .route("/raft/canvass", get(canvass))
         .route("/raft/read-index", get(read_index))
+        .route("/raft/transfer", post(transfer))
         .route("/raft/stand", post(stand))
         .with_state(local.clone())
         .merge(extra)
@@ -117,7 +118,7 @@ fn parse<T: DeserializeOwned>(body: Body) -> Result<T, Error> {
         .map_err(|e| Error::new(ProblemKind::Invalid, format!("malformed message: {e}")))
 }
 
-/// Leaders and candidates speak for themselves. Earlier versions do not say who they are.
+/// Leaders and candidates speak for themselves.
 fn in_own_name(headers: &HeaderMap, vote: &Vote) -> Result<(), Error> {
     let from = headers.get(FROM_HEADER).and_then(|from| from.to_str().ok()?.parse::<u64>().ok());
     match from {
@@ -147,6 +148,12 @@ async fn vote(State(local): State<Local>, headers: HeaderMap, body: Body) -> Res
     let rpc: VoteRequest<Types> = parse(body)?;
     in_own_name(&headers, &rpc.vote)?;
     told(&local, local.gate.vote(rpc).await).await
+}
+
+async fn transfer(State(local): State<Local>, headers: HeaderMap, body: Body) -> Result<Response, Error> {
+    let rpc: TransferLeaderRequest<Types> = parse(body)?;
+    in_own_name(&headers, rpc.from_leader())?;
+    told(&local, local.gate.transfer(rpc).await).await
 }
 
 async fn snapshot(State(local): State<Local>, headers: HeaderMap, body: Body) -> Result<Response, Error> {

@@ -9,7 +9,7 @@ use super::messages::SnapshotPiece;
 use super::positions::Positions;
 use super::{Entry, LogId, Meta, Types, Vote, entry_level};
 use levee_meta_state::{Change, Command};
-use openraft::raft::{AppendEntriesRequest, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
 use openraft::{BasicNode, EntryPayload, Membership};
 use std::collections::BTreeSet;
 use std::fmt;
@@ -116,6 +116,10 @@ impl Standing {
         require(last.leader_id.term < rpc.vote.leader_id.term, || {
             format!("the term {} of a candidate whose log is of term {}", rpc.vote.leader_id.term, last.leader_id.term)
         })
+    }
+
+    pub fn check_transfer(&self, rpc: &TransferLeaderRequest<Types>) -> Verdict {
+        self.check_vote(rpc.from_leader(), true)
     }
 
     /// Answers up to where the log is the leader's when the message was taken; none if it will not be.

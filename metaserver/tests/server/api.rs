@@ -33,6 +33,7 @@ const WRONG: &[(&str, &str, &str, u16)] = &[
     ("PATCH", "/v1/volumes", "", 405),
     ("POST", "/v1/cluster", "", 405),
     ("POST", "/raft/append", "{}", 409),
+    ("POST", "/raft/transfer", "{}", 409),
     ("GET", "/raft/canvass", "", 409),
     ("GET", "/raft/read-index", "", 409),
     ("POST", "/v1/members", "", 400),

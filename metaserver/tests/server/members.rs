@@ -123,10 +123,22 @@ async fn a_member_that_alone_has_its_removal_commits_it() {
 }
 
 #[tokio::test]
+async fn a_leader_whose_successor_has_died_leads_again() {
+    let mut group = Group::start(3, &[]).await;
+    pinned(&group).await;
+    let leader = members(&group.client(0)).await.leader;
+    let (c, to) = (group.client(leader as usize - 1), leader % 3 + 1);
+    // It still counts as alive, and the third member cannot be elected without the leader.
+    group.members[to as usize - 1].kill();
+    c.post::<Members>(&format!("/v1/members/{to}/lead"), &()).await.unwrap_err();
+    c.register(1, 11).await;
+}
+
+#[tokio::test]
 async fn a_follower_passes_on_the_success_of_a_handover() {
     let group = Group::start(3, &[]).await;
     patiently("handing over", async || {
-        // A third member may win, so each attempt chooses a follower anew.
+        // The leader may change by itself, so each attempt chooses a follower anew.
         let to = members(&group.client(0)).await.leader % 3 + 1;
         let done = group.client(to as usize - 1).post::<Members>(&format!("/v1/members/{to}/lead"), &()).await;
         done.ok().map(|now| assert_eq!(now.leader, to))
