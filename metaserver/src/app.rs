@@ -14,7 +14,7 @@ use levee_leader::Moment;
 use levee_leader::observed::load_history::History;
 use levee_leader::observed::reports::Observed;
 use levee_leader::policy::Policy;
-use levee_meta_state::State;
+use levee_meta_state::{MIN_LEVEL, State};
 use levee_proto::VolumeId;
 use levee_proto::api::{Problem, Roster};
 use openraft::RaftMetrics;
@@ -110,6 +110,13 @@ impl App {
     /// The leader, if one is known.
     pub fn leader(&self) -> Option<u64> {
         self.raft.metrics().borrow_watched().current_leader
+    }
+
+    /// Whether this member leads, and its state is founded and at [`MIN_LEVEL`] or above. After a start, that takes
+    /// until the log is applied.
+    pub fn is_ready_leader(&self) -> bool {
+        self.leader() == Some(self.id)
+            && self.replicated.read(|state| state.cluster().is_some() && state.level() >= MIN_LEVEL)
     }
 
     /// Returns once `work` is done, another member leads, or this one stops.

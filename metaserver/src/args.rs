@@ -6,7 +6,7 @@ use crate::limits::{CHANGE_RATE, CLIENT_RATE};
 use crate::traffic::rates::Rates;
 use clap::Parser;
 use levee_leader::policy::Policy;
-use levee_meta_state::{FIRST_LEVEL, LEVEL};
+use levee_meta_state::{LEVEL, MIN_LEVEL};
 use levee_proto::api::ProblemKind;
 use levee_proto::units::{parse_rate, parse_seconds};
 use std::collections::{BTreeMap, BTreeSet};
@@ -189,10 +189,10 @@ fn parse_peer(text: &str) -> Result<(u64, String), String> {
     Ok((id, url))
 }
 
-/// Levels that there were, for tests of upgrades.
+/// The levels that a member may have, for tests of upgrades.
 fn parse_level(text: &str) -> Result<u32, String> {
     let level: u32 = text.parse().map_err(|_| "a level is a number")?;
-    if (FIRST_LEVEL..=LEVEL).contains(&level) { Ok(level) } else { Err(format!("use {FIRST_LEVEL} to {LEVEL}")) }
+    if (MIN_LEVEL..=LEVEL).contains(&level) { Ok(level) } else { Err(format!("use {MIN_LEVEL} to {LEVEL}")) }
 }
 
 /// The URL of a daemon. It has no parts that could steer a request to another resource, and no link-local address,

@@ -8,7 +8,7 @@ use crate::limits::PROBATION_STEP_MS;
 use guard::{Guard, Reading, Status};
 use levee_leader::Moment;
 use levee_meta_state::limits::CLOCK_SLACK_MS;
-use levee_meta_state::{CLOCK_CORRECTION, CorrectClock, State};
+use levee_meta_state::{CorrectClock, State};
 use nix::time::{ClockId, clock_gettime};
 use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -77,6 +77,9 @@ pub fn correction(state: &State) -> Option<CorrectClock> {
         (left_ms, stored_ms) => left_ms != stored_ms,
     };
     let last_confirmed_ms = (!is_confirmed).then_some(recorded_ms);
-    ((is_due || has_progressed) && state.cluster().is_some() && state.level() >= CLOCK_CORRECTION)
-        .then_some(CorrectClock { now_ms, last_confirmed_ms, probation_left_ms })
+    ((is_due || has_progressed) && state.cluster().is_some()).then_some(CorrectClock {
+        now_ms,
+        last_confirmed_ms,
+        probation_left_ms,
+    })
 }

@@ -17,7 +17,7 @@ use crate::witnesses;
 use anyhow::{Context, bail};
 use axum::{Extension, Router};
 use levee_listener::Tls;
-use levee_meta_state::{Found, Secure, State};
+use levee_meta_state::{Found, MIN_LEVEL, Secure, SetLevel, State};
 use levee_proto::api::{INTERNAL_PORT_OFFSET, SecurityStage};
 use levee_trust::tls::ClientCertificate;
 use levee_trust::{Founding, Keyring};
@@ -133,7 +133,7 @@ fn start_group(app: &Arc<App>, args: &Args, peers: BTreeMap<u64, String>) {
     }
 }
 
-/// While this member leads, sees to it that the cluster has an id, and the authority that its daemons were given.
+/// While this member leads, gives the cluster an id, the minimum level, and the authority that its daemons were given.
 async fn found_cluster(app: Arc<App>) {
     let mut metrics = app.raft.metrics();
     while metrics.wait_until(|m| m.current_leader == Some(app.id)).await.is_ok() && found(&app).await.is_err() {
@@ -147,6 +147,12 @@ async fn found(app: &App) -> anyhow::Result<()> {
         let cluster = Uuid::new_v4();
         app.proposer.propose(&Origin::default(), Found { cluster }).await?;
         tracing::info!("a new cluster begins: {cluster}");
+    }
+    let level = app.replicated.read(State::level);
+    if level < MIN_LEVEL {
+        // This need not wait for members that are down: one below the minimum is refused anyway.
+        app.proposer.propose(&Origin::default(), SetLevel { level: MIN_LEVEL }).await?;
+        tracing::info!("the stored state was at level {level}: level {MIN_LEVEL} is in use from now on");
     }
     let founding = app.http.keyring.keys().and_then(|keys| keys.credentials.founding.clone());
     if let Some(Founding { authority, key, admin_hash }) = founding.filter(|_| !app.replicated.read(State::is_secured))

@@ -7,7 +7,7 @@ use super::meta::MetaError;
 use super::node::Node;
 use anyhow::{Result, bail};
 use levee_client::enrolment::Applicant;
-use levee_proto::api::{Attachments, Principal, ProblemKind, Roster};
+use levee_proto::api::{Attachments, Principal, Roster};
 use levee_trust::Keyring;
 use std::convert::Infallible;
 use std::rc::Rc;
@@ -82,8 +82,6 @@ impl Identity {
 
     async fn catch_up(&mut self) -> Result<()> {
         let roster = match self.node.meta.roster(self.mark, ROSTER_WAIT).await {
-            // Meta servers of earlier versions have none.
-            Err(MetaError::Refused(problem)) if problem.kind == ProblemKind::NotFound => Roster::default(),
             // The heartbeats complain about that.
             Err(MetaError::Unreachable(_)) => return Ok(()),
             roster => roster?,

@@ -80,21 +80,6 @@ impl Call {
         Error::new(ProblemKind::Forbidden, format!("{who} may speak only for itself, its disks and its volumes"))
     }
 
-    /// Refuses a field that needs a higher level in the same way as a meta server that does not know it. Clients then
-    /// repeat the request without it.
-    pub async fn check_field(&self, field: &str, level: u32) -> Result<(), Error> {
-        let is_known = || self.replicated.read(State::level) >= level;
-        if !is_known() {
-            // A new leader may not have applied the level yet.
-            self.barrier.pass().await?;
-        }
-        if is_known() {
-            return Ok(());
-        }
-        let detail = format!("'{field}' needs level {level}: upgrade the meta servers (`levee meta list` shows them)");
-        Err(Error::new(ProblemKind::Invalid, detail))
-    }
-
     /// Refuses what would take more while the cluster counts as full.
     pub fn check_room(&self, what: impl FnOnce() -> String) -> Result<(), Error> {
         self.check_room_in(None, what)

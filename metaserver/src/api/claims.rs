@@ -7,7 +7,7 @@ use crate::error::Error;
 use crate::health::{View, with_view};
 use crate::limits::{FAILOVER_TICK, VERDICT_WAIT};
 use levee_leader::Moment;
-use levee_meta_state::{MOBILITY, Reassign, Reassignment, Sight, State, VolumeAttachment};
+use levee_meta_state::{Reassign, Reassignment, Sight, State, VolumeAttachment};
 use levee_proto::api::{Problem, ProblemKind, ResumeVolume, VolumeInfo, shown_name};
 use levee_proto::{NodeId, VolumeId};
 
@@ -40,9 +40,7 @@ pub async fn resume(
 pub(super) async fn seize(call: &Call, name: &str, node: Option<&str>) -> Result<(), Problem> {
     let asked = clock::moment();
     let mut refused = None;
-    while clock::moment().saturating_duration_since(asked) < VERDICT_WAIT
-        && call.replicated.read(State::level) >= MOBILITY
-    {
+    while clock::moment().saturating_duration_since(asked) < VERDICT_WAIT {
         match with_view(call, |view| verdict(view, name, node, asked))? {
             Verdict::Leave => return Ok(()),
             Verdict::Wait => {}

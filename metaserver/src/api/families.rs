@@ -10,7 +10,7 @@ use super::volumes::Purging;
 use crate::error::Error;
 use crate::health;
 use levee_meta_state::limits::{MAX_FAMILY_PER_COMMAND, MAX_REFUSALS};
-use levee_meta_state::{AttachRepair, RESTORE_SOURCES, RestoreBackup, RestoreReports, State, TrashVolumes};
+use levee_meta_state::{AttachRepair, RestoreBackup, RestoreReports, State, TrashVolumes};
 use levee_proto::api::*;
 
 /// Clone a snapshot, an image or a backup; no data is copied
@@ -59,7 +59,7 @@ pub async fn create_clones(call: Call, Body(request): Body<CreateClones>) -> Res
 
 /// Earlier restores of the same content of which nodes report trouble.
 async fn restore_reports(call: &Call, source: &RestoreSource) -> Result<RestoreReports, Error> {
-    let has_earlier = |state: &State| state.level() >= RESTORE_SOURCES && state.backups_of(source).next().is_some();
+    let has_earlier = |state: &State| state.backups_of(source).next().is_some();
     if !call.read_current(has_earlier).await? {
         return Ok(RestoreReports::default());
     }

@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use levee_leader::Moment;
 use levee_leader::observed::free_space;
 use levee_leader::observed::reports::{Demand, Observed};
-use levee_meta_state::{CALLERS, Change, Command, OnVolume, Placing, State, lacks_room};
+use levee_meta_state::{Change, Command, OnVolume, Placing, State, lacks_room};
 use levee_proto::api::*;
 use levee_proto::{Epoch, NodeId, VolumeId};
 use serde::de::DeserializeOwned;
@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use utoipa::IntoParams;
 
-/// What a gateway is known by: names and epochs are given again, these are not. Daemons that are older give neither.
+/// What a gateway is known by: names and epochs are given again, these are not.
 #[derive(Clone, Copy, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct Calling {
@@ -30,7 +30,7 @@ pub struct Calling {
 }
 
 impl Calling {
-    /// Who asks; none: an older daemon, which is known by name and epoch alone.
+    /// The attachment of the caller. Only a caller without a node's certificate may omit it.
     async fn caller(self, call: &Call) -> Result<Option<AttachmentId>, Error> {
         let caller = match (self.volume, self.attachment) {
             (Some(volume), Some(attachment)) => AttachmentId { volume, attachment },
@@ -51,16 +51,7 @@ impl Calling {
 
     /// Has a command carried out as this gateway's.
     async fn propose<C: Change + Into<Command>>(self, call: &mut Call, command: C) -> Result<Answer<C::Answer>, Error> {
-        let caller = self.caller(call).await?;
-        if call.replicated.read(State::level) >= CALLERS {
-            call.origin.gateway = caller;
-        } else if let Some(caller) = caller {
-            // Some member does not know of callers yet: what can be done is to look now, with all that was committed
-            // before.
-            call.barrier.pass().await?;
-            let name = command.called_for().unwrap_or_default();
-            call.replicated.read(|state| state.check_caller(caller, name))?;
-        }
+        call.origin.gateway = self.caller(call).await?;
         Ok(Answer(call.propose(command).await?))
     }
 }
@@ -112,7 +103,7 @@ impl<R> Gateway<R> {
             if let Some(volume) = calling.volume.and_then(|id| state.volume(id)) {
                 nodes = seen.reachable(nodes, state, volume, now);
             }
-            (nodes, seen.full_disks(state), free_space::for_placement(state, seen, demand, now))
+            (nodes, seen.full_disks(state), Some(free_space::for_placement(state, seen, demand, now)))
         });
         let outcome = calling.propose(&mut call, Placing { name, request, alive, full, space }).await;
         let is_unmet = match &outcome {

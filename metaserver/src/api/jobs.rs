@@ -6,7 +6,7 @@ use super::volumes::{admit, change, look_at};
 use crate::clock::now_ms;
 use crate::error::Error;
 use crate::limits::JOB_HOLD;
-use levee_meta_state::{EndJob, OnVolume, Operation, STREAMS};
+use levee_meta_state::{EndJob, OnVolume, Operation};
 use levee_proto::api::*;
 use serde::Deserialize;
 use std::time::Duration;
@@ -32,9 +32,6 @@ pub async fn begin(
     Query(Expected { replaces }): Query<Expected>,
     Body(request): Body<BeginJob>,
 ) -> Result<Answer<VolumeInfo>, Error> {
-    if request.stream.is_some() {
-        call.check_field("stream", STREAMS).await?;
-    }
     if !call.origin.is_repeated() {
         call.barrier.pass().await?;
         let volume = look_at(&call, &name)?;

@@ -8,7 +8,7 @@ use crate::limits::MAX_META_BACKUPS;
 use crate::raft::backup;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
-use levee_meta_state::{META_BACKUPS, RecordMetaBackup, State};
+use levee_meta_state::RecordMetaBackup;
 use levee_proto::api::{MetaBackupStatus, ProblemKind};
 use tokio::sync::Semaphore;
 
@@ -52,10 +52,6 @@ pub async fn forget(call: Call) -> Result<Answer<MetaBackupStatus>, Error> {
 }
 
 async fn set_record(call: &Call, is_saved: bool) -> Result<Answer<MetaBackupStatus>, Error> {
-    call.barrier.pass().await?;
-    // Backups also work during an upgrade, while the state cannot hold the record yet.
-    if call.replicated.read(State::level) >= META_BACKUPS {
-        call.propose(RecordMetaBackup { is_saved }).await?;
-    }
+    call.propose(RecordMetaBackup { is_saved }).await?;
     Ok(Answer(call.replicated.read(|state| state.meta_backup_status(now_ms()))))
 }

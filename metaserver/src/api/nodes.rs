@@ -9,7 +9,7 @@ use crate::health;
 use levee_leader::observed::reports::Observed;
 use levee_leader::observed::successor;
 use levee_meta_state::limits::MAX_DELETES;
-use levee_meta_state::{ConfirmDeleted, NODE_FEATURES, Note, RecordFindings, State, validate_locks, validate_software};
+use levee_meta_state::{ConfirmDeleted, Note, RecordFindings, State, validate_locks, validate_software};
 use levee_proto::api::*;
 use levee_proto::{DiskId, NodeId};
 use openraft::rt::WatchReceiver;
@@ -54,11 +54,9 @@ async fn admit(call: Call, mut request: RegisterNode) -> Result<Registered, Erro
     parse_url(&request.admin_url).map_err(|why| Error::new(ProblemKind::Invalid, format!("admin_url: {why}")))?;
     validate_locks(&request.locks)?;
     refuse_stranger(&call, &request).await?;
-    let software = Software::from_report(request.software.take(), &request.locks);
-    validate_software(&software)?;
-    request.software = call.replicated.read(|state| state.level() >= NODE_FEATURES).then(|| software.clone());
-    check_features(&call, &request, &software)?;
-    recovery::heed(&call, &mut request).await?;
+    let known = call.replicated.read(|state| state.node_named(&request.name));
+    check_software(&call, known, || request.name.clone(), request.software.as_ref())?;
+    recovery::heed(&call, &request).await?;
     // What the process has at hand is the leader's to know, not the log's.
     let proposal = RegisterNode { locks: Vec::new(), missing: Vec::new(), ..request.clone() };
     call.observed_state(|state, observed, now| {
@@ -69,21 +67,23 @@ async fn admit(call: Call, mut request: RegisterNode) -> Result<Registered, Erro
     let registered = call.propose(proposal).await?;
     let (node, locks) = (registered.node, std::mem::take(&mut request.locks));
     let holds = call.replicated.read(|state| successor::brought(state, node, &request));
-    call.observed(|observed, now| {
-        observed.software.insert(node, (request.incarnation, software));
-        observed.registered(node, locks, holds, now)
-    });
+    call.observed(|observed, now| observed.registered(node, locks, holds, now));
     Ok(registered)
 }
 
-/// Refuses a daemon that is too old. Its version is remembered, so that the cluster's health shows why it is down.
-fn check_features(call: &Call, request: &RegisterNode, software: &Software) -> Result<(), Error> {
-    let (verdict, node) =
-        call.replicated.read(|state| (state.check_features(request), state.node_named(&request.name)));
-    if let (Err(_), Some(node)) = (&verdict, node) {
-        call.observed(|observed, _| observed.software.insert(node, (request.incarnation, software.clone())));
+/// Refuses a daemon that is too old.
+fn check_software(
+    call: &Call,
+    node: Option<NodeId>,
+    name: impl FnOnce() -> String,
+    software: Option<&Software>,
+) -> Result<(), Problem> {
+    software.map_or(Ok(()), validate_software)?;
+    if software.is_some_and(Software::is_supported) {
+        return Ok(());
     }
-    Ok(verdict?)
+    let name = shown_name(&name());
+    Err(call.observed(|observed, now| observed.refuse_outdated(node, &name, software.cloned(), now)))
 }
 
 /// Two daemons with one name would take the node from each other: the second one is refused, and it is told.
@@ -167,11 +167,10 @@ pub async fn heartbeat(
     }
     validate_locks(&beat.locks)?;
     check_incarnation(&call, node, beat.incarnation).await?;
-    // The last heartbeat of a daemon is empty, and would look like one of release 0.1.0.
+    // The last heartbeat of a daemon names no software.
     if !beat.stopping {
-        let software = Software::from_report(beat.software.take(), &beat.locks);
-        validate_software(&software)?;
-        call.observed(|observed, _| observed.software.insert(node, (beat.incarnation, software)));
+        let name = || call.replicated.read(|state| state.node(node).map(|it| it.name.clone())).unwrap_or_default();
+        check_software(&call, Some(node), name, beat.software.as_ref())?;
     }
     let reported = beat.volumes.len();
     if call.origin.actor.node().is_some() {

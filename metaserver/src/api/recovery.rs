@@ -8,17 +8,12 @@ use crate::error::Error;
 use crate::limits::REGISTRATION_GRACE;
 use crate::origin::Actor;
 use axum::http::StatusCode;
-use levee_meta_state::{AcceptLoss, AdoptUnknown, CALLERS, ConfirmNodes, FreeUnknown, Note, OnNode, Recover, State};
+use levee_meta_state::{AcceptLoss, AdoptUnknown, ConfirmNodes, FreeUnknown, Note, OnNode, Recover, State};
 use levee_proto::api::*;
 use levee_proto::{NodeId, VolumeId};
 
 /// A daemon that has seen a newer state has this one gone on with as one that may be too old.
-pub(super) async fn heed(call: &Call, request: &mut RegisterNode) -> Result<(), Error> {
-    if call.replicated.read(|state| state.level()) < CALLERS {
-        // Some member does not know what this is about.
-        request.seen = Seen::default();
-        return Ok(());
-    }
+pub(super) async fn heed(call: &Call, request: &RegisterNode) -> Result<(), Error> {
     corroborate(call, &request.seen).await?;
     if !call.replicated.is_older_than(&request.seen.state) {
         return Ok(());

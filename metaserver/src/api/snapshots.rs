@@ -9,7 +9,7 @@ use crate::clock::now_ms;
 use crate::error::Error;
 use crate::limits::{DEFAULT_PAGE, OPEN_LOOK, OPEN_WAIT, SNAPSHOT_WAIT};
 use axum::http::StatusCode;
-use levee_meta_state::{AttachRepair, BeginSnapshots, DeleteSnapshot, OnSnapshot, STREAMS, State};
+use levee_meta_state::{AttachRepair, BeginSnapshots, DeleteSnapshot, OnSnapshot, State};
 use levee_proto::api::*;
 use levee_proto::{Version, VolumeId};
 use serde::Deserialize;
@@ -40,9 +40,6 @@ pub async fn create(
     Query(query): Query<Waiting>,
     Body(request): Body<CreateSnapshots>,
 ) -> Result<(StatusCode, Created<CreatedSnapshots>), Error> {
-    if request.content.is_some() {
-        call.check_field("content", STREAMS).await?;
-    }
     let names = request.snapshots.clone();
     let first = request.snapshots.first().map(ToString::to_string).unwrap_or_default();
     call.check_room(|| format!("snapshot {} cannot be taken", shown_name(&first)))?;

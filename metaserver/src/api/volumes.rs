@@ -13,7 +13,7 @@ use crate::limits::{MAX_SERVED, REPORT_LOOK, VERDICT_WAIT};
 use axum::http::StatusCode;
 use levee_meta_state::{
     Attach, AttachAndKeep, AttachTemporarily, Change, Command, DeleteVolume, Detach, DetachOwned, DetachTenure, EndJob,
-    Flatten, KEPT_ATTACHMENTS, OWNERS, OnVolume, Operation, RecoverEpochs, State, TrashVolume,
+    Flatten, OnVolume, Operation, RecoverEpochs, State, TrashVolume,
 };
 use levee_proto::NodeId;
 use levee_proto::api::*;
@@ -221,9 +221,6 @@ pub async fn attach(
     Body(request): Body<AttachVolume>,
 ) -> Result<Answer<VolumeInfo>, Error> {
     let AttachVolume { node, job, temporary, session } = request;
-    if temporary.is_some() {
-        call.check_field("temporary", OWNERS).await?;
-    }
     if !call.origin.is_repeated() {
         call.barrier.pass().await?;
         // The command that fills a volume may attach it.
@@ -245,8 +242,7 @@ pub async fn attach(
     if let Some(temporary) = temporary {
         return change(&call, AttachTemporarily { attach, temporary }).await;
     }
-    let is_kept = !session && call.replicated.read(State::level) >= KEPT_ATTACHMENTS;
-    let volume = if is_kept { change(&call, AttachAndKeep(attach)).await } else { change(&call, attach).await }?;
+    let volume = if session { change(&call, attach).await } else { change(&call, AttachAndKeep(attach)).await }?;
     take_over(&call, &name, job).await?;
     Ok(volume)
 }
@@ -298,12 +294,6 @@ pub async fn detach(
     Path(name): Path<String>,
     Query(forced): Query<Forced>,
 ) -> Result<Answer<VolumeInfo>, Error> {
-    if forced.owner.is_some() {
-        call.check_field("owner", OWNERS).await?;
-    }
-    if forced.tenure.is_some() {
-        call.check_field("tenure", KEPT_ATTACHMENTS).await?;
-    }
     if (forced.tenure.is_some() && forced.owner.is_some()) || (forced.tenure.is_none() && forced.unless_kept) {
         return Err(Error::new(ProblemKind::Invalid, "'tenure' excludes 'owner', and 'unless_kept' needs 'tenure'"));
     }

@@ -59,7 +59,7 @@ impl Witness {
         difference(self.date_ms, self.first_ms)
     }
 
-    /// After its clock was set back, a daemon of 0.2.0 repeats its last date.
+    /// An HTTP server that caches its `Date` header repeats it after its clock was set back.
     fn is_frozen(&self) -> bool {
         self.last_ms.saturating_sub(self.first_ms) > FROZEN_DATE_MS
     }

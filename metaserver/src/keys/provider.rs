@@ -86,10 +86,6 @@ impl ProviderArgs {
         own.chain(&self.vault_token_file).chain(&self.vault_ca_file)
     }
 
-    pub fn is_vault(&self, name: &str) -> bool {
-        self.key_provider.iter().any(|provider| provider.name == name && matches!(provider.kind, Kind::Vault(_)))
-    }
-
     /// Makes a key. Nothing may depend on it before the provider has shown that it can give it back.
     pub async fn generate(&self, provider: &str, cluster: Uuid, project: &str) -> Result<ProviderKey> {
         let plain = WrappingKey::generate();

@@ -41,8 +41,7 @@ async fn complete_rotations(app: &App) {
 }
 
 async fn complete_rotation(app: &App, project: &str, new: &ProviderKey) -> Result<(), Problem> {
-    // The old wrappings are about to be lost. The voters may have changed since the rotation began, and a leader of
-    // release 0.2.0 did not ask them.
+    // The old wrappings are about to be lost. The voters may have changed since the rotation began.
     app.keys.get(project, new).await?;
     let confirmed = confirm(app, project, new, Purpose::Rotation).await;
     confirmed.map_err(|(member, why)| Problem::new(ProblemKind::Conflict, why.describe(member)))?;

@@ -17,7 +17,7 @@ pub async fn run(app: Arc<App>) {
         if term != app.term() {
             (term, failovers) = (app.term(), Failovers::new(app.policy.down_after));
         }
-        if app.leader() == Some(app.id) {
+        if app.is_ready_leader() {
             let commands = with_view(&app, |view| failovers.look(view.state, view, view.now.0));
             *app.held_failovers.lock().unwrap_or_else(PoisonError::into_inner) = failovers.held().collect();
             let proposals: JoinSet<()> = commands.into_iter().map(|command| propose(app.clone(), command)).collect();

@@ -41,7 +41,7 @@ pub async fn run(app: Arc<App>) {
         if memory.term != term {
             memory = Memory { term, ..Memory::default() };
         }
-        if app.leader() == Some(app.id) && app.replicated.read(|state| state.cluster().is_some()) {
+        if app.is_ready_leader() {
             let commands = look(&app, &mut memory);
             propose(&app, commands).await;
         }

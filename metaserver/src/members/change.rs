@@ -118,10 +118,10 @@ fn url_of(app: &App, id: u64) -> Option<String> {
 }
 
 async fn hello(app: &App, url: &str) -> Result<Hello, Problem> {
-    let heard = app.network.hello(url).await;
-    heard.map_err(|e| {
+    let hello = app.network.hello(url).await.map_err(|e| {
         conflict(format!("no meta server could be reached at {url} ({e}): start it with --join, then try again"))
-    })
+    })?;
+    crate::raft::unsupported(hello.id, hello.level).map_or(Ok(hello), |why| Err(conflict(why)))
 }
 
 fn check_folder(app: &App, hello: &Hello) -> Result<(), Problem> {
@@ -165,9 +165,7 @@ async fn take_in(app: &App, origin: &Origin, hello: &Hello, url: &str) -> Result
     if app.directory().pinned(id).is_some_and(|folder| folder != hello.folder) {
         app.proposer.propose(origin, ReleaseMember { id }).await?;
     }
-    if app.replicated.read(|state| state.level()) > levee_meta_state::FIRST_LEVEL {
-        app.proposer.propose(origin, PinMember { id, folder: hello.folder }).await?;
-    }
+    app.proposer.propose(origin, PinMember { id, folder: hello.folder }).await?;
     change(app, ChangeMembers::AddNodes(BTreeMap::from([(id, BasicNode::new(url))]))).await?;
     tell(app, origin, id, &format!("at {url} is being added")).await;
     Ok(())
@@ -220,10 +218,8 @@ pub(super) async fn answering(app: &App, members: &[MemberStatus]) -> BTreeSet<u
 /// Tells operators of a change; that it is done counts, not that it is told.
 pub(super) async fn tell(app: &App, origin: &Origin, id: u64, text: &str) {
     tracing::info!("meta server {id} {text}");
-    if app.replicated.read(|state| state.level()) > levee_meta_state::FIRST_LEVEL {
-        let (kind, severity, subject) = (EventKind::Member, Severity::Info, id.to_string());
-        let _ = app.proposer.propose(origin, vec![Note { kind, severity, subject, text: text.into() }]).await;
-    }
+    let (kind, severity, subject) = (EventKind::Member, Severity::Info, id.to_string());
+    let _ = app.proposer.propose(origin, vec![Note { kind, severity, subject, text: text.into() }]).await;
 }
 
 /// Commits one change of the membership, with all its steps.

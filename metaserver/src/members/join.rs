@@ -6,7 +6,7 @@
 use crate::app::App;
 use crate::error::Error;
 use crate::limits::*;
-use crate::raft::Contact;
+use crate::raft::{Contact, unsupported};
 use levee_meta_state::State;
 use levee_proto::api::{AddMember, Hello, Members, Problem, ProblemKind};
 use openraft::rt::WatchReceiver;
@@ -27,7 +27,7 @@ pub async fn found(app: Arc<App>, members: BTreeMap<u64, String>) {
         let mut missing = Vec::new();
         for (id, url) in members.iter().filter(|(id, _)| **id != app.id) {
             match app.network.hello(url).await {
-                Ok(Hello { fresh: true, .. }) => {}
+                Ok(Hello { fresh: true, level, .. }) => missing.extend(unsupported(*id, level)),
                 Ok(_) => {
                     tracing::error!(
                         "meta server {id} has a log, and this one's directory is empty: the group exists. If the \

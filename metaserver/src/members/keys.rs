@@ -14,7 +14,7 @@ use axum::{Json, Router};
 use levee_leader::observed::reports::one_line;
 use levee_meta_state::{Change, ChangeKey, KeyChange, ProviderKey};
 use openraft::rt::WatchReceiver;
-use reqwest::{Method, RequestBuilder, StatusCode};
+use reqwest::{Method, RequestBuilder};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -36,15 +36,13 @@ struct Candidate {
 pub enum Purpose {
     /// It replaces a key that works, so every voter must confirm it.
     Rotation,
-    /// Creating a volume waits for it, and has to work while a minority is down or during an upgrade.
+    /// Creating a volume waits for it, and has to work while a minority is down.
     FirstKey,
 }
 
 /// Why a member has not confirmed a key.
 pub enum Unconfirmed {
     Unreachable(String),
-    /// Its release has no routes for these checks.
-    Outdated,
     ProviderFailed(String),
 }
 
@@ -55,7 +53,6 @@ impl Unconfirmed {
             Unconfirmed::Unreachable(why) => {
                 format!("meta server {member} does not respond ({why}): start it, or run `levee meta remove {member}`")
             }
-            Unconfirmed::Outdated => format!("meta server {member} is too old to confirm it: upgrade that server"),
             Unconfirmed::ProviderFailed(why) => {
                 format!("meta server {member} cannot unwrap it ({why}): give all meta servers the same providers")
             }
@@ -95,19 +92,17 @@ pub async fn confirm(app: &App, project: &str, key: &ProviderKey, purpose: Purpo
     }
     let mut failures: Vec<_> = calls.join_all().await.into_iter().filter_map(Result::err).collect();
     if let Purpose::FirstKey = purpose {
-        excuse(&mut failures, voters.len(), app.keys.providers.is_vault(&key.provider));
+        excuse(&mut failures, voters.len());
     }
     failures.into_iter().min_by_key(|(id, _)| *id).map_or(Ok(()), Err)
 }
 
-/// Removes the failures that do not block a first key. Release 0.2.0 cannot read a key that Vault wraps today.
-fn excuse(failures: &mut Vec<(u64, Unconfirmed)>, voters: usize, is_vault: bool) {
-    let unreachable = failures.iter().filter(|(_, why)| matches!(why, Unconfirmed::Unreachable(_))).count();
-    failures.retain(|(_, why)| match why {
-        Unconfirmed::Unreachable(_) => unreachable * 2 >= voters,
-        Unconfirmed::Outdated => is_vault,
-        Unconfirmed::ProviderFailed(_) => true,
-    });
+/// Removes the failures that do not block a first key: those of an unreachable minority.
+fn excuse(failures: &mut Vec<(u64, Unconfirmed)>, voters: usize) {
+    let is_unreachable = |why: &Unconfirmed| matches!(why, Unconfirmed::Unreachable(_));
+    if failures.iter().filter(|(_, why)| is_unreachable(why)).count() * 2 < voters {
+        failures.retain(|(_, why)| !is_unreachable(why));
+    }
 }
 
 /// Whether a learner unwraps all keys. Those that fail on the leader too are exempt, so that a provider's outage or a
@@ -119,10 +114,9 @@ pub(super) async fn has_all(app: &App, learner: u64) -> bool {
         keys.flat_map(|(_, key)| key.all()).map(|key| key.fingerprint.clone()).collect()
     });
     needed.is_empty()
-        || match send::<KeyReport>(request(app, learner, Method::GET, REPORT, HELLO_WAIT)).await {
-            Ok(report) => needed.is_subset(&report.usable),
-            Err(why) => matches!(why, Unconfirmed::Outdated),
-        }
+        || send::<KeyReport>(request(app, learner, Method::GET, REPORT, HELLO_WAIT))
+            .await
+            .is_ok_and(|report| needed.is_subset(&report.usable))
 }
 
 /// Runs until the process ends. A member that does not respond keeps its last report.
@@ -153,9 +147,6 @@ fn request(app: &App, member: u64, method: Method, path: &str, timeout: Duration
 async fn send<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, Unconfirmed> {
     match levee_client::ask(request).await {
         Ok(body) => serde_json::from_slice(&body).map_err(|e| Unconfirmed::Unreachable(one_line(&e.to_string()))),
-        Err(levee_client::Failure::Refused(problem, _)) if problem.status == StatusCode::NOT_FOUND.as_u16() => {
-            Err(Unconfirmed::Outdated)
-        }
         Err(failure) => Err(Unconfirmed::Unreachable(one_line(&failure.to_string()))),
     }
 }
@@ -165,17 +156,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_first_key_tolerates_a_silent_minority_and_old_releases_that_can_read_it() {
-        let is_blocked = |failures: Vec<Unconfirmed>, is_vault| {
+    fn a_first_key_tolerates_a_silent_minority() {
+        let is_blocked = |failures: Vec<Unconfirmed>| {
             let mut failures = (2..).zip(failures).collect();
-            excuse(&mut failures, 3, is_vault);
+            excuse(&mut failures, 3);
             !failures.is_empty()
         };
         let down = || Unconfirmed::Unreachable(String::new());
-        assert!(!is_blocked(vec![down()], true));
-        assert!(is_blocked(vec![down(), down()], false));
-        assert!(!is_blocked(vec![Unconfirmed::Outdated, Unconfirmed::Outdated], false));
-        assert!(is_blocked(vec![Unconfirmed::Outdated], true));
-        assert!(is_blocked(vec![Unconfirmed::ProviderFailed(String::new())], false));
+        assert!(!is_blocked(vec![down()]));
+        assert!(is_blocked(vec![down(), down()]));
+        assert!(is_blocked(vec![Unconfirmed::ProviderFailed(String::new())]));
     }
 }

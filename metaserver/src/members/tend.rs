@@ -6,7 +6,7 @@ use super::keys;
 use crate::app::App;
 use crate::limits::*;
 use crate::origin::Origin;
-use levee_meta_state::{Change, FIRST_LEVEL, PinMember, RecordCaExpiry, SetLevel};
+use levee_meta_state::{PinMember, RecordCaExpiry, SetLevel};
 use levee_proto::api::MemberRole;
 use openraft::ChangeMembers;
 use openraft::rt::WatchReceiver;
@@ -18,8 +18,7 @@ use tokio::time::sleep;
 pub async fn run(app: Arc<App>) {
     loop {
         sleep(MEMBERS_TICK).await;
-        let founded = app.replicated.read(|state| state.cluster().is_some());
-        if app.leader() != Some(app.id) || !founded {
+        if !app.is_ready_leader() {
             continue;
         }
         let Ok(_one) = app.membership.try_lock() else { continue };
@@ -73,9 +72,6 @@ async fn add_voter(app: &App, id: u64) {
 
 /// Notes which directory each member has, when it is heard for the first time.
 async fn note_folders(app: &App) {
-    if app.replicated.read(|state| state.level()) <= FIRST_LEVEL {
-        return;
-    }
     let own = app.directory().own;
     for (id, _) in app.replicated.membership().membership().nodes() {
         let heard = if *id == own.id { Some(own.folder) } else { app.directory().seen(*id).map(|seen| seen.folder) };
@@ -94,10 +90,9 @@ async fn raise_level(app: &App) {
     let Some(others) = others.map(|(id, _)| app.directory().seen(*id)).collect::<Option<Vec<_>>>() else { return };
     let level = others.iter().map(|seen| seen.level).fold(own.level, u32::min);
     let current = app.replicated.read(|state| state.level());
-    // A member that stopped before the last one was upgraded may be returning to the earlier release. A new group has
-    // none to return to.
+    // A member that stopped before the last one was upgraded may be returning to the earlier release.
     let last_upgrade = others.iter().map(|seen| seen.level_since).max();
-    let is_confirmed = current == FIRST_LEVEL || others.iter().all(|seen| Some(seen.at) >= last_upgrade);
+    let is_confirmed = others.iter().all(|seen| Some(seen.at) >= last_upgrade);
     if level > current && is_confirmed && app.proposer.propose(&Origin::default(), SetLevel { level }).await.is_ok() {
         tracing::info!("all meta servers know level {level}: it is in use from now on");
     }
@@ -105,8 +100,7 @@ async fn raise_level(app: &App) {
 
 async fn record_ca_expiry(app: &App) {
     let due = app.replicated.read(|state| {
-        let (ca, _) =
-            state.ca_expiries().find(|(_, recorded)| recorded.is_none() && state.level() >= RecordCaExpiry::LEVEL)?;
+        let (ca, _) = state.ca_expiries().find(|(_, recorded)| recorded.is_none())?;
         Some(RecordCaExpiry { id: ca.id.clone(), expires_ms: levee_trust::expiries_ms(&ca.certificate).next()? })
     });
     if let Some(record) = due {

@@ -1,17 +1,16 @@
 //! What one log entry holds: commands, when they were proposed, and the level that one must know to apply them.
 //!
-//! The form of level 1 is the bare list of commands, which older programs write and read; from level 2 on it is a map
-//! whose first field is the level. What is above this program's level is not looked into: its commands come out empty,
-//! and whoever meets such a batch must check [`Batch::level`] before applying it.
+//! It is a map whose first field is the level; stored logs of level 1 have the bare list of commands. What is above
+//! this program's level is not looked into: its commands come out empty, and whoever meets such a batch must check
+//! [`Batch::level`] before applying it.
 
 use levee_meta_state::{Command, FIRST_LEVEL, LEVEL};
 use serde::de::{Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
-use serde::ser::SerializeStruct;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize};
 use std::fmt;
 
 /// The commands of one log entry, applied in order.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Batch {
     pub level: u32,
     /// The proposer's clock, milliseconds since 1970, which never goes back from one batch to the next.
@@ -23,19 +22,6 @@ pub struct Batch {
 impl fmt::Display for Batch {
     fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
         write!(f, "{} commands of level {}", self.commands.len(), self.level)
-    }
-}
-
-impl Serialize for Batch {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        if self.level <= FIRST_LEVEL {
-            return self.commands.serialize(serializer);
-        }
-        let mut map = serializer.serialize_struct("Batch", 3)?;
-        map.serialize_field("level", &self.level)?;
-        map.serialize_field("at_ms", &self.at_ms)?;
-        map.serialize_field("commands", &self.commands)?;
-        map.end()
     }
 }
 
@@ -100,11 +86,11 @@ mod tests {
     }
 
     #[test]
-    fn both_forms_are_read_and_each_level_has_its_own() {
+    fn both_forms_are_read() {
         let old = r#"[{"delete-volume":{"name":"v"}},{"detach":{"name":"w"}}]"#;
         let first = Batch { level: 1, at_ms: 0, commands: commands() };
         assert_eq!(serde_json::from_str::<Batch>(old).unwrap(), first);
-        assert_eq!(serde_json::to_string(&first).unwrap(), old);
+        assert_eq!(serde_json::from_str::<Batch>(&serde_json::to_string(&first).unwrap()).unwrap(), first);
         let second = Batch { level: 2, at_ms: 77, commands: commands() };
         let new = format!(r#"{{"level":2,"at_ms":77,"commands":{old}}}"#);
         assert_eq!(serde_json::to_string(&second).unwrap(), new);

@@ -4,7 +4,7 @@
 //! all members the membership is out of date, after a move of one member `--peers` is.
 
 use super::messages::{identity, membership_id};
-use super::{LeaderId, LogId, Pins, Replicated, Vote};
+use super::{LeaderId, LogId, Pins, Replicated, Vote, unsupported};
 use crate::error::Error;
 use axum::http::HeaderMap;
 use levee_proto::api::ProblemKind;
@@ -40,8 +40,6 @@ pub struct Directory {
     replicated: Replicated,
     peers: Arc<BTreeMap<u64, String>>,
     notes: Arc<Mutex<BTreeMap<u64, Note>>>,
-    /// Until when this member, which leads, says nothing to the others.
-    hushed: Arc<Mutex<Option<(u64, Instant)>>>,
     started: Instant,
 }
 
@@ -78,7 +76,6 @@ impl Directory {
             replicated,
             peers: Arc::new(peers),
             notes: Arc::default(),
-            hushed: Arc::default(),
             started: Instant::now(),
         }
     }
@@ -103,10 +100,13 @@ impl Directory {
         self.notes().entry(id).or_default().failures += 1;
     }
 
-    /// Anybody may call himself a member: only those that are one are remembered.
+    /// Anybody can claim to be a member, so only known ones are remembered.
+    fn is_known(&self, id: u64) -> bool {
+        self.replicated.membership().membership().get_node(&id).is_some() || self.peers.contains_key(&id)
+    }
+
     fn heard(&self, id: u64, folder: Uuid, level: u32) {
-        let member = self.replicated.membership().membership().get_node(&id).is_some();
-        if !member && !self.peers.contains_key(&id) {
+        if !self.is_known(id) {
             return;
         }
         let (mut notes, at) = (self.notes(), Instant::now());
@@ -127,22 +127,6 @@ impl Directory {
     /// For how long nothing was heard of it, as far as this process can know.
     pub fn silence(&self, id: u64) -> Duration {
         self.seen(id).map_or(self.started, |seen| seen.at).elapsed()
-    }
-
-    /// Sends nothing as the leader of `term` for at most so long. A later term is not affected, even if the handover is
-    /// cancelled before `speak`.
-    pub fn hush(&self, term: u64, most: Duration) {
-        *self.hushed.lock().unwrap_or_else(PoisonError::into_inner) = Some((term, Instant::now() + most));
-    }
-
-    /// Speaks again.
-    pub fn speak(&self) {
-        *self.hushed.lock().unwrap_or_else(PoisonError::into_inner) = None;
-    }
-
-    pub fn is_hushed(&self, term: u64) -> bool {
-        let hushed = *self.hushed.lock().unwrap_or_else(PoisonError::into_inner);
-        hushed.is_some_and(|(of, until)| of == term && Instant::now() < until)
     }
 
     /// The directory that the member's promises are in, if it is known.
@@ -200,6 +184,10 @@ impl Directory {
     /// entries that this member can only get from it.
     pub fn check_sender(&self, id: u64, headers: &HeaderMap) -> Result<(), Error> {
         let Some((folder, level)) = identity(headers) else { return Ok(()) };
+        if let Some(why) = unsupported(id, level) {
+            self.trouble(id, self.is_known(id).then(|| why.clone()));
+            return Err(Error::new(ProblemKind::Conflict, why));
+        }
         let stranger = self.stranger(id, folder).filter(|_| !self.pins.are_older_than(membership_id(headers)));
         self.trouble(id, stranger.clone());
         if let Some(stranger) = stranger {

@@ -36,7 +36,7 @@ pub use database::Database;
 pub use directory::{Directory, Identity};
 pub use election::{Contact, run as elect};
 pub use gate::Gate;
-pub use level::{entry_level, too_old};
+pub use level::{entry_level, too_old, unsupported};
 pub use log::LogStore;
 pub use machine::{Machine, Replay, Replicated};
 pub use messages::{EXPECTED_HEADER, FOLDER_HEADER, FROM_HEADER, LEVEL_HEADER, TO_HEADER};

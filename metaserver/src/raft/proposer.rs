@@ -10,7 +10,7 @@ use crate::error::unavailable;
 use crate::limits::*;
 use crate::origin::Origin;
 use crate::traffic::counts::Histogram;
-use levee_meta_state::{Change, Command, Outcome, State};
+use levee_meta_state::{Change, Command, MIN_LEVEL, Outcome, State};
 use levee_proto::api::{Problem, ProblemKind};
 use openraft::errors::{ClientWriteError, ForwardReason, RaftError};
 use openraft::rt::WatchReceiver;
@@ -73,7 +73,7 @@ impl Proposer {
 
     async fn commit(&self, command: Command) -> Outcome {
         command.validate()?;
-        command.check_level(self.replicated.read(State::level))?;
+        command.check_level(self.replicated.read(State::level).max(MIN_LEVEL))?;
         let (reply, answer) = oneshot::channel();
         self.queue.try_send((command, reply)).map_err(|_| unavailable("too many requests are waiting"))?;
         match tokio::time::timeout(COMMIT_WAIT, answer).await {
@@ -95,7 +95,8 @@ impl Stamps {
         // A new cluster begins at the newest level.
         let level = self.replicated.read(|state| if state.cluster().is_some() { state.level() } else { self.level });
         let needed = commands.iter().map(Command::level).max().unwrap_or(0);
-        Batch { level: level.max(needed), at_ms, commands }
+        // A batch raises the state to its level before its commands are applied.
+        Batch { level: level.max(needed).max(MIN_LEVEL), at_ms, commands }
     }
 }
 

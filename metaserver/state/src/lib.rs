@@ -63,12 +63,10 @@ pub use error::{Error, ErrorKind};
 pub use gateway_calls::Of;
 pub use keyed::{Keyed, is_valid_key};
 pub use machine::{
-    Answer, CALLERS, CLOCK_CORRECTION, CONDITIONS, Change, Chunk, Decider, Decision, Disk, Doubt, FIRST_LEVEL,
-    FreeSpace, Frozen, Group, HISTORIES, History, IoPools, KEPT_ATTACHMENTS, Key, LEVEL, LocalPass, META_BACKUPS,
-    MOBILITY, MapSummary, Member, NODE_FEATURES, Node, Note, OVERCOMMIT, OWNERS, OnNode, OnSnapshot, OnVolume,
-    Operation, Outcome, OwnedKey, Parent, Placing, Pool, PoolLimits, ProjectKey, ProviderKey, RESTORE_SOURCES,
-    Revision, SPREAD, STREAMS, Scheduled, Snapshot, Stage, State, StorageChange, TENANTS, Thing, Volume,
-    VolumeAttachment, VolumeCondition, VolumeKey,
+    Answer, Change, Chunk, Decider, Decision, Disk, Doubt, FIRST_LEVEL, FreeSpace, Frozen, Group, HISTORIES, History,
+    IoPools, Key, LEVEL, LocalPass, MIN_LEVEL, MapSummary, Member, Node, Note, OVERCOMMIT, OnNode, OnSnapshot,
+    OnVolume, Operation, Outcome, OwnedKey, Parent, Placing, Pool, PoolLimits, ProjectKey, ProviderKey, Revision,
+    Scheduled, Snapshot, Stage, State, StorageChange, Thing, Volume, VolumeAttachment, VolumeCondition, VolumeKey,
 };
 pub use placement::balance_plan::{Bounds, Subject, Weights};
 pub use placement::choose_disks::lacks_room;

@@ -52,7 +52,7 @@ async fn a_copied_configuration_does_not_take_a_node_over() {
         // The disk was copied, or two hosts can reach it.
         process(14, &["there:dir", "there:disk"]),
         process(15, &["here:dir-2", "here:disk-2"]),
-        // One of an older version.
+        // One that names no locks.
         without_disks(process(16, &[])),
     ];
     for round in 0..2 {

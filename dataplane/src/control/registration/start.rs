@@ -118,7 +118,7 @@ impl Registration {
         }
     }
 
-    /// Registers before the disks are open, if the meta servers agree. Those before release 0.4.0 never do.
+    /// Registers before the disks are open, if the meta servers agree.
     async fn rejoin(&self) -> Result<Option<(Registered, Described)>> {
         let (node, _) = self.disks.borrow().claims();
         let Some(node) = node.filter(|_| self.disks.borrow().are_all_known()) else { return Ok(None) };

@@ -3,6 +3,7 @@
 use super::condition::{Doing, condition, copies_of};
 use super::view::View;
 use super::words::{is_absent, without_advice};
+use crate::observed::outdated;
 use crate::observed::reports::is_full;
 use levee_meta_state::{Decider, Disk};
 use levee_proto::api::*;
@@ -24,7 +25,10 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
             };
             all.push(of(ConditionWord::Awaited, Severity::Error, what).doing(way_out));
         }
-        if view.is_down(id) {
+        if let Some(refused) = view.observed.outdated.get(&id).filter(|_| !view.is_up(id)) {
+            let cause = outdated::cause(&name, refused.software.as_ref());
+            all.push(of(ConditionWord::Unfit, Severity::Error, cause).doing(outdated::REMEDY));
+        } else if view.is_down(id) {
             all.push(away(view, id, &name));
         }
         if let Some(stranger) = view.observed.stranger(id, view.now) {

@@ -2,8 +2,8 @@
 
 use super::view::View;
 use levee_meta_state::{Chunk, Salvage};
-use levee_proto::api::{Problem, ProblemKind, SalvagePlan, SalvageVolume, Software};
-use levee_proto::{DiskId, NodeId, VolumeId};
+use levee_proto::api::{Problem, ProblemKind, SalvagePlan, SalvageVolume};
+use levee_proto::{DiskId, VolumeId};
 use std::collections::BTreeSet;
 
 /// What salvaging the volume would give up, or why it is refused.
@@ -20,13 +20,8 @@ pub fn plan(view: &View<'_>, name: &str) -> Result<SalvagePlan, Problem> {
 /// The command for a confirmed plan.
 pub fn command(view: &View<'_>, name: String, request: SalvageVolume) -> Result<Salvage, Problem> {
     plan(view, &name)?;
-    let (damaged, mut alive) = (damaged_ancestors(view, &name)?, view.observed.best(view.state, view.now));
-    alive.retain(|node| can_salvage(view, *node));
+    let (damaged, alive) = (damaged_ancestors(view, &name)?, view.observed.best(view.state, view.now));
     Ok(Salvage { name, request, damaged, alive })
-}
-
-fn can_salvage(view: &View<'_>, node: NodeId) -> bool {
-    view.software(node).is_none_or(Software::can_salvage)
 }
 
 fn damaged_ancestors(view: &View<'_>, name: &str) -> Result<BTreeSet<VolumeId>, Problem> {
@@ -51,10 +46,6 @@ fn check_disk(view: &View<'_>, name: &str, id: DiskId) -> Result<(), Problem> {
                 "volume '{name}' has copies on disk {id}, which was declared dead but works again: put it back in \
                  service with `levee disk undrain {id}`, or stop node '{node}' to give it up"
             ),
-        )),
-        (false, true) if !can_salvage(view, disk.node) => Err(Problem::new(
-            ProblemKind::Conflict,
-            format!("volume '{name}' has copies on a daemon that cannot salvage them: upgrade node '{node}' first"),
         )),
         (true, false) | (false, true) => Ok(()),
     }

@@ -13,7 +13,9 @@ impl Sight for View<'_> {
     }
 
     fn is_reached(&self, node: NodeId) -> bool {
-        self.observed.views_of(node, self.now).iter().any(|(from, link)| link.up && self.is_up(*from))
+        // A daemon that is refused as too old still serves its guests.
+        self.observed.since_refusal(node, self.now).is_some_and(|age| age < self.observed.down_after())
+            || self.observed.views_of(node, self.now).iter().any(|(from, link)| link.up && self.is_up(*from))
     }
 
     fn is_maintained(&self, node: NodeId) -> bool {

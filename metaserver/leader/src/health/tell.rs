@@ -10,7 +10,7 @@ use crate::Moment;
 use crate::limits::{LINK_PATIENCE, SETTLE};
 use crate::observed::reports::one_line;
 use levee_meta_state::limits::{MAX_NOTES, MAX_TOLD};
-use levee_meta_state::{CONDITIONS, Command, ConditionChange, Note};
+use levee_meta_state::{Command, ConditionChange, Note};
 use levee_proto::DiskId;
 use levee_proto::api::{
     Condition, ConditionKey, ConditionWord, DiskState, EventKind, Members, REPLICATION_SUBJECT, Severity, VERSIONS,
@@ -29,13 +29,10 @@ pub struct Teller {
 
 impl Teller {
     pub fn tell(&mut self, view: &View<'_>, members: &Members, commands: &mut Vec<Command>) {
-        if self.begun.is_none() && view.state.level() > 1 {
+        if self.begun.is_none() {
             commands.push(Command::Note(vec![leads(members)]));
         }
         let begun = *self.begun.get_or_insert(view.now);
-        if view.state.level() < CONDITIONS {
-            return;
-        }
         let found: BTreeMap<ConditionKey, Condition> =
             derive(view, members).into_iter().map(|c| (c.key(), c)).collect();
         let told: BTreeSet<ConditionKey> = view.state.told_conditions().map(|(key, _)| key.clone()).collect();
@@ -183,7 +180,7 @@ fn over_for_packs(word: ConditionWord) -> Option<&'static str> {
 fn over(kind: EventKind, word: ConditionWord) -> Option<&'static str> {
     use ConditionWord::*;
     Some(match (kind, word) {
-        (EventKind::Node, Down | Stopped) => "is up",
+        (EventKind::Node, Down | Stopped | Unfit) => "is up",
         (EventKind::Node, Partitioned) => "is reachable again",
         (EventKind::Node, Slow) => "answers in time again",
         (EventKind::Node, Flapping) => "is stable again",

@@ -20,6 +20,7 @@ mod damage;
 mod disks;
 mod failover;
 mod local_copies;
+mod outdated;
 mod packs;
 mod reachability;
 mod recovery_points;

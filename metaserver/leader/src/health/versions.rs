@@ -13,10 +13,5 @@ pub fn derive(view: &View<'_>, members: &Members, all: &mut Vec<Condition>) {
 
 /// Meta servers report only their level to each other.
 fn version(level: u32, own_level: Option<u32>) -> String {
-    match level {
-        _ if Some(level) == own_level => Software::current().version,
-        2 => Software::release_0_1().version,
-        12 => Software::release_0_2().version,
-        _ => format!("a version of level {level}"),
-    }
+    if Some(level) == own_level { Software::current().version } else { format!("a version of level {level}") }
 }

@@ -77,9 +77,12 @@ impl<'a> View<'a> {
         self.state.node(node).map_or_else(|| node.to_string(), |n| n.name.clone())
     }
 
-    /// What the node's daemon runs: as last reported to this leader, else as recorded.
+    /// What the node's daemon runs: as refused by this leader, else as registered.
     pub fn software(&self, node: NodeId) -> Option<&'a Software> {
-        self.observed.software_of(node).or_else(|| self.state.node(node)?.software.as_ref())
+        match self.observed.outdated.get(&node) {
+            Some(outdated) => outdated.software.as_ref(),
+            None => self.state.node(node)?.software.as_ref(),
+        }
     }
 
     pub fn is_up(&self, node: NodeId) -> bool {

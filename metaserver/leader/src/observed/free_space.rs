@@ -5,7 +5,7 @@
 
 use super::reports::{Demand, Observed};
 use crate::Moment;
-use levee_meta_state::{Disk, FreeSpace, OVERCOMMIT, State};
+use levee_meta_state::{Disk, FreeSpace, State};
 use levee_proto::api::{DiskState, NodeState};
 use levee_proto::{CHUNK_SIZE, DiskId};
 
@@ -13,11 +13,8 @@ use levee_proto::{CHUNK_SIZE, DiskId};
 /// Commands that are in flight together place far fewer on one disk.
 const AMPLE_SLOTS: u64 = 1024;
 
-/// What goes into a command that places copies; `None` while some meta server could not apply that.
-pub fn for_placement(state: &State, observed: &Observed, demand: Demand, now: Moment) -> Option<FreeSpace> {
-    if state.level() < OVERCOMMIT {
-        return None;
-    }
+/// What goes into a command that places copies.
+pub fn for_placement(state: &State, observed: &Observed, demand: Demand, now: Moment) -> FreeSpace {
     let mut space = FreeSpace::default();
     for (id, disk) in state.disks().filter(|(_, disk)| disk.state() == DiskState::InService) {
         let limit = slot_limit(state, observed, id, disk, demand, now);
@@ -28,15 +25,14 @@ pub fn for_placement(state: &State, observed: &Observed, demand: Demand, now: Mo
             space.filling.insert(id);
         }
     }
-    Some(space)
+    space
 }
 
 /// How many copies the disk may hold now.
 fn slot_limit(state: &State, observed: &Observed, id: DiskId, disk: &Disk, demand: Demand, now: Moment) -> u64 {
-    let is_older_daemon = observed.usage(disk.node, id).is_some_and(|usage| usage.fill.is_none());
     let by_bytes = match observed.node_state(disk.node, now) {
         // It gets a copy only if no live node can take it, and guests would stall until it reports again.
-        NodeState::Down if !is_older_daemon => u64::MAX,
+        NodeState::Down => u64::MAX,
         _ if observed.is_opening(disk.node, id) => u64::MAX,
         _ => reported(state, observed, id, disk, demand).map_or(0, |(complete, free)| complete + free),
     };

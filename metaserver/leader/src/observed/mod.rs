@@ -7,6 +7,7 @@ pub mod fullness;
 pub mod io_shares;
 pub mod load_history;
 pub mod node_condition;
+pub(crate) mod outdated;
 pub mod packs;
 mod reachability;
 pub mod reports;

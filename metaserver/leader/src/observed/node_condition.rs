@@ -58,7 +58,7 @@ impl Observed {
 
     pub fn partition(&self, node: NodeId, now: Moment) -> Option<String> {
         match self.node_state(node, now) {
-            _ if self.is_stopped(node) => None,
+            _ if self.is_stopped(node) || self.outdated.contains_key(&node) => None,
             // Right after it has died others have heard it more lately than the meta servers.
             NodeState::Down if self.silence(node, now) < self.down_after() + LINK_PATIENCE => None,
             NodeState::Down => {

@@ -14,7 +14,6 @@ use levee_proto::api::*;
 use levee_proto::{DiskId, NodeId, VolumeId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
-use uuid::Uuid;
 
 /// The observations of one term.
 pub struct Observed {
@@ -36,8 +35,8 @@ pub struct Observed {
     /// Nodes in bad condition, as of the last look: nothing new is put there if it can be helped.
     pub(super) troubled: BTreeSet<NodeId>,
     pub io_shares: IoShares,
-    /// What each node runs, and the process that reported it.
-    pub software: BTreeMap<NodeId, (Uuid, Software)>,
+    /// The nodes whose last registration or heartbeat was refused, because their daemons are too old.
+    pub(crate) outdated: BTreeMap<NodeId, Outdated>,
     /// When volumes were last refused places for copies.
     pub unmet: BTreeMap<(VolumeId, Demand), Moment>,
     pub packs: PackSurvey,
@@ -81,6 +80,12 @@ pub(crate) struct Stranger {
     pub admin_url: String,
 }
 
+/// The last refusal of a daemon that is too old.
+pub(crate) struct Outdated {
+    pub at: Moment,
+    pub software: Option<Software>,
+}
+
 impl Observed {
     pub fn new(term: u64, now: Moment, down_after: Duration) -> Observed {
         Observed {
@@ -97,7 +102,7 @@ impl Observed {
             io_shares: IoShares::new(now),
             packs: PackSurvey::default(),
             census: Census::default(),
-            software: BTreeMap::new(),
+            outdated: BTreeMap::new(),
             unmet: BTreeMap::new(),
             targets: BTreeMap::new(),
             target_loads: BTreeMap::new(),
@@ -159,6 +164,7 @@ impl Observed {
     }
 
     fn hear(&mut self, node: NodeId, heard: Heard, now: Moment) {
+        self.outdated.remove(&node);
         let before = self.nodes.insert(node, heard);
         let was_away = |before: &Heard| now.saturating_duration_since(before.at) >= self.down_after;
         let Some(before) = before.filter(was_away) else { return };
@@ -199,16 +205,9 @@ impl Observed {
         self.cuts.retain(|(from, to), _| *from != node && *to != node);
     }
 
-    /// Whether one node has not reached the other one for so long that it is worth a word. A version mismatch is
-    /// not the network's fault, and has its own condition.
+    /// Whether one node has not reached the other one for so long that it is worth a word.
     pub fn is_cut(&self, from: NodeId, to: NodeId, now: Moment) -> bool {
-        let can_link = || self.software_of(from).zip(self.software_of(to)).is_none_or(|(a, b)| a.can_link(b));
-        let is_long = |since: &Moment| now.saturating_duration_since(*since) >= LINK_PATIENCE;
-        self.cuts.get(&(from, to)).is_some_and(is_long) && can_link()
-    }
-
-    pub fn software_of(&self, node: NodeId) -> Option<&Software> {
-        self.software.get(&node).map(|(_, software)| software)
+        self.cuts.get(&(from, to)).is_some_and(|since| now.saturating_duration_since(*since) >= LINK_PATIENCE)
     }
 
     pub fn down_after(&self) -> Duration {
@@ -237,10 +236,6 @@ impl Observed {
 
     /// Disks in service that are so full, by what they report, that nothing is to be put on them.
     pub fn full_disks(&self, state: &State) -> BTreeSet<DiskId> {
-        // Older members know of no such thing.
-        if state.level() < 2 {
-            return BTreeSet::new();
-        }
         let used = |id: DiskId, disk: &levee_meta_state::Disk| self.used(disk.node, id).unwrap_or(0);
         let full = state.disks().filter(|(id, disk)| is_full(state, used(*id, disk), disk.capacity));
         full.map(|(id, _)| id).collect()
@@ -399,6 +394,7 @@ pub fn one_line(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use uuid::Uuid;
 
     fn report(volume: u64) -> VolumeReport {
         let report = serde_json::json!({

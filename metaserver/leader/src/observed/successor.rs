@@ -74,7 +74,7 @@ fn follows(heard: &Heard, locks: &[String], brings: &BTreeSet<DiskId>) -> bool {
     if locks.iter().any(|lock| heard.locks.contains(lock)) {
         return true;
     }
-    // One that names no locks is of an older version: its disks have to do.
+    // If either process names no locks, the disks decide.
     let unnamed = locks.is_empty() || heard.locks.is_empty();
     !brings.is_empty() && (unnamed || heard.holds.is_empty())
 }

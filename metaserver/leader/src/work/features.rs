@@ -1,20 +1,11 @@
-//! Records which software nodes run, and enables the features that all of them have.
+//! Enables the features that all nodes have.
 
 use crate::health::View;
-use levee_meta_state::{Command, EnableFeature, NODE_FEATURES, SetNodeSoftware};
+use levee_meta_state::{Command, EnableFeature};
 use levee_proto::api::FEATURES;
 
 pub fn tend(view: &View<'_>, commands: &mut Vec<Command>) {
     let state = view.state;
-    if state.level() < NODE_FEATURES {
-        return;
-    }
-    for (node, (incarnation, software)) in &view.observed.software {
-        if state.node(*node).is_some_and(|known| known.software.is_none() && known.incarnation == *incarnation) {
-            let (node, incarnation, software) = (*node, *incarnation, software.clone());
-            commands.push(SetNodeSoftware { node, incarnation, software }.into());
-        }
-    }
     // A restored state may record a node's software from before a downgrade, or lack nodes altogether.
     if state.is_recovering() {
         return;

@@ -100,6 +100,7 @@ impl Absences {
         let name = view.name(disk.node);
         if view.is_down(disk.node) {
             let silent = observed.silence(disk.node, now);
+            let silent = observed.since_refusal(disk.node, now).map_or(silent, |refused| refused.min(silent));
             return (silent >= after).then(|| format!("node '{name}' was unreachable for {}", seconds(silent)));
         }
         let blocked = self.blocked.get(&disk.node).map(|since| now.saturating_duration_since(*since));

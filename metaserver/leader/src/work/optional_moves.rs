@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 pub struct Destinations {
     alive: BTreeSet<NodeId>,
     full: BTreeSet<DiskId>,
-    space: Option<FreeSpace>,
+    space: FreeSpace,
 }
 
 impl Destinations {
@@ -20,13 +20,13 @@ impl Destinations {
         let View { state, observed, now, .. } = *view;
         let (alive, space) = (observed.best(state, now), for_placement(state, observed, Demand::NewChunks, now));
         let mut full = observed.full_disks(state);
-        full.extend(space.iter().flat_map(|space| &space.filling));
+        full.extend(&space.filling);
         full.extend(state.disks().filter(|(id, disk)| !observed.disk_works(disk.node, *id)).map(|(id, _)| id));
         Destinations { alive, full, space }
     }
 
     pub fn targets<'a>(&'a self, planned: &'a [PlannedMove], may_move: bool) -> Targets<'a> {
-        Targets { alive: &self.alive, full: &self.full, space: self.space.as_ref(), planned, may_move }
+        Targets { alive: &self.alive, full: &self.full, space: Some(&self.space), planned, may_move }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::optional_moves::{Destinations, in_turn};
 use crate::health::View;
-use levee_meta_state::{Command, Respread, SPREAD};
+use levee_meta_state::{Command, Respread};
 use levee_probe::mutant;
 use levee_proto::VolumeId;
 use std::collections::BTreeMap;
@@ -23,11 +23,8 @@ impl Spreading {
         let (state, census) = (view.state, &view.observed.census);
         let crowded = census.all().filter(|(id, it)| it.crowded > 0 && !state.is_blocked(*id));
         self.next = crowded.map(|(id, _)| (id, self.next.get(&id).copied().unwrap_or(0))).collect();
-        let must_wait = is_repairing
-            || state.is_rebalancing()
-            || state.is_recovering()
-            || state.is_maintained(view.now_ms)
-            || state.level() < SPREAD;
+        let must_wait =
+            is_repairing || state.is_rebalancing() || state.is_recovering() || state.is_maintained(view.now_ms);
         if self.next.is_empty() || must_wait || mutant!("crowded chunks stay crowded") {
             return;
         }

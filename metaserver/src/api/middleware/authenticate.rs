@@ -21,7 +21,6 @@ use axum::middleware::Next;
 use axum::response::Response;
 use levee_listener::limits::STRANGER_DELAY;
 use levee_listener::{Connection, check_browser, check_json};
-use levee_meta_state::TENANTS;
 use levee_proto::api::{Problem, ProblemKind, Session};
 use levee_trust::Token;
 use std::sync::Arc;
@@ -132,9 +131,9 @@ impl Guard {
         session.map(Actor::User)
     }
 
-    /// Refuses a role in a project that does not exist. Before that level, the leader might ignore the project.
+    /// Refuses a role in a project that does not exist.
     fn with_project(&self, session: Session) -> Result<Session, Problem> {
-        let exists = |name| self.app.replicated.read(|s| s.level() >= TENANTS && s.check_project(name).is_ok());
+        let exists = |name| self.app.replicated.read(|s| s.check_project(name).is_ok());
         match session.project.as_deref() {
             Some(name) if !exists(name) => Err(refusal(format!("the token's project '{name}' does not exist"))),
             _ => Ok(session),

@@ -25,8 +25,6 @@ use tokio::time::{Instant, sleep};
 
 /// What goes on to the leader beside method, path and body.
 const CARRIED: [&str; 2] = [REQUEST_ID_HEADER, IDEMPOTENCY_HEADER];
-/// The level from which on the group knows keys. Before, during an upgrade, changes are made without.
-const LEVEL_OF_KEYS: u32 = 2;
 /// What comes back from it beside status and body.
 const ANSWERED: [HeaderName; 3] = [header::CONTENT_TYPE, header::LOCATION, header::RETRY_AFTER];
 
@@ -44,7 +42,7 @@ pub async fn to_leader(State(app): State<Arc<App>>, request: Request, next: Next
     let deadline = Instant::now() + LEADER_WAIT;
     loop {
         match app.leader() {
-            Some(id) if id == app.id && founded(&app) => {
+            Some(_) if app.is_ready_leader() => {
                 return carry_out(&app, parts, body, next).await;
             }
             Some(leader) if leader != app.id && !forwarded => match send(&app, leader, &parts, body.clone()).await {
@@ -84,9 +82,6 @@ async fn key(app: &App, parts: &Parts, body: &Bytes) -> Result<Option<RequestKey
         let detail = format!("{IDEMPOTENCY_HEADER} must be 1 to {MAX_KEY} printable ASCII characters");
         Error::new(ProblemKind::Invalid, detail)
     })?;
-    if app.replicated.read(|state| state.level()) < LEVEL_OF_KEYS {
-        return Ok(None);
-    }
     let path = parts.uri.path_and_query().map_or("/", |p| p.as_str());
     // Each project has keys of its own, so that it neither gets the answers of others nor learns of their keys.
     let project = parts.extensions.get().and_then(|origin: &Origin| origin.actor.project());
@@ -97,11 +92,6 @@ async fn key(app: &App, parts: &Parts, body: &Bytes) -> Result<Option<RequestKey
     let repeated = app.replicated.read(|state| state.knows_key(&stored, &fingerprint));
     let repeated = repeated.map_err(|reused| Problem { detail: reused.detail.replace(&stored, key), ..reused })?;
     Ok(Some(RequestKey::new(stored, fingerprint, repeated)))
-}
-
-/// A leader that has just started may not have applied its log yet.
-fn founded(app: &App) -> bool {
-    app.replicated.read(|state| state.cluster().is_some())
 }
 
 fn unavailable(detail: &str) -> Response {

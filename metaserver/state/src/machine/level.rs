@@ -8,8 +8,13 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The newest level that this program knows.
-pub const LEVEL: u32 = 14;
+/// The newest level that this program knows: that of release 0.5.0.
+pub const LEVEL: u32 = 15;
+
+/// The oldest level that a member may have: that of release 0.4.0.
+///
+/// A leader raises an older state to it before any other change, so only this crate knows lower levels.
+pub const MIN_LEVEL: u32 = 14;
 
 /// From this one on gateways are known by what is never given again, and daemons tell what they have seen.
 pub const CALLERS: u32 = 3;

@@ -5,7 +5,7 @@
 //! ([`crate::Volume::seizures`]).
 
 use crate::machine::{State, WRITERS, conflict, no_volume};
-use levee_proto::api::{Problem, Writer};
+use levee_proto::api::{Problem, Software, Writer};
 use levee_proto::{NodeId, VolumeId};
 
 impl State {
@@ -25,7 +25,7 @@ impl State {
     /// The last writer for a gateway that opens the volume on this node; `None` if writers are not recorded.
     pub(crate) fn writer_at_open(&mut self, id: VolumeId, node: NodeId) -> Option<Writer> {
         let is_recorded = self.level() >= WRITERS;
-        let is_older = self.node(node)?.software.as_ref().is_some_and(|software| !software.reports_writers());
+        let is_older = self.node(node)?.software.as_ref().is_some_and(|software| !reports_writers(software));
         let volume = self.volume(id).filter(|_| is_recorded)?;
         if volume.is_borrowed() {
             return Some(Writer::default());
@@ -36,4 +36,9 @@ impl State {
         }
         Some(self.tables.volumes[&id].writer.unwrap_or_default())
     }
+}
+
+/// Logs of 0.3.0 and 0.4.0 have nodes with these versions.
+fn reports_writers(software: &Software) -> bool {
+    !["0.1.0", "0.2.0"].contains(&software.version.as_str())
 }

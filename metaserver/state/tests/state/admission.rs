@@ -1,7 +1,7 @@
 //! Which commands a volume accepts in which situation.
 //!
-//! `golden/admission-13.txt` has the outcomes at the level of release 0.3.0. They never change, since its logs
-//! must replay.
+//! `golden/admission-13.txt` and `golden/admission-14.txt` have the outcomes at the levels of releases 0.3.0 and 0.4.0.
+//! They never change, since the logs of those releases must replay.
 
 use crate::common::*;
 use crate::golden::compare;
@@ -254,6 +254,7 @@ fn matrix(level: u32) -> String {
 #[test]
 fn commands_have_their_recorded_outcomes() {
     compare("admission-13.txt", &matrix(13));
+    compare("admission-14.txt", &matrix(14));
     compare("admission.txt", &matrix(LEVEL));
 }
 

@@ -43,7 +43,7 @@ fn the_record_outlives_attachments_and_late_requests() {
 #[test]
 fn a_daemon_that_does_not_report_writers_makes_the_record_uncertain() {
     let (mut state, _, writer) = written();
-    let software = Software::release_0_2();
+    let software = Software { version: "0.2.0".into(), commit: None, features: Default::default() };
     state.apply(&SetNodeSoftware { node: NodeId(2), incarnation: uuid(102), software }).unwrap();
     serve(&mut state, 2);
     let (tenure, opened) = serve(&mut state, 1);

@@ -324,7 +324,14 @@ impl Client {
             Err(problem) if problem.kind == ProblemKind::Unavailable => None,
             outcome => Some(outcome.expect("registered")),
         };
-        patiently("registering a node", attempt).await
+        let registered: Registered = patiently("registering a node", attempt).await;
+        // Enabling a feature changes intents and volumes, which must not happen in the middle of a test.
+        patiently("enabling the features", async || {
+            let intent: Intent = self.get(&format!("/v1/nodes/{}/intent", registered.node)).await.ok()?;
+            (intent.features.len() == FEATURES.len()).then_some(())
+        })
+        .await;
+        registered
     }
 
     pub async fn attach(&self, name: &str, node: Option<&str>) -> Result<VolumeInfo, Problem> {
@@ -365,7 +372,7 @@ pub fn node(i: u32, incarnation: u128) -> RegisterNode {
         admin_url: format!("http://127.0.0.1:{i}"),
         cores: vec![format!("127.0.0.1:{i}")],
         disks: vec![disk],
-        software: Some(software()),
+        software: Some(Software::current()),
         ..RegisterNode::default()
     }
 }
@@ -376,12 +383,7 @@ pub fn well(volume: VolumeId, epoch: Epoch) -> VolumeReport {
 }
 
 pub fn heartbeat(incarnation: u128) -> Heartbeat {
-    Heartbeat { incarnation: Uuid::from_u128(incarnation), software: Some(software()), ..Heartbeat::default() }
-}
-
-/// Without features, so that the leader does not change the nodes' intents by enabling one.
-pub fn software() -> Software {
-    Software { features: Default::default(), ..Software::current() }
+    Heartbeat { incarnation: Uuid::from_u128(incarnation), software: Some(Software::current()), ..Heartbeat::default() }
 }
 
 fn lost(error: reqwest::Error) -> Problem {

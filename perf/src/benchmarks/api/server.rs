@@ -101,7 +101,7 @@ impl Group {
         let uuid = "00000000-0000-4000-8000-000000000001";
         let disk = json!({ "uuid": uuid, "path": "/disk", "capacity": 1_u64 << 40, "shards": 1 });
         let node = json!({
-            "name": "n1", "incarnation": uuid, "disks": [disk],
+            "name": "n1", "incarnation": uuid, "disks": [disk], "software": levee_proto::api::Software::current(),
             "admin_url": "http://127.0.0.1:1", "cores": ["127.0.0.1:1"],
         });
         self.once_founded(|leader| Connection::open(leader)?.post("/v1/nodes", &node, 200)).map(drop)

@@ -159,7 +159,7 @@ fn headers(rng: &mut Rng, from: &Seen, to: &Seen) -> Vec<(&'static str, String)>
         ("levee-member", to.id.to_string()),
         ("levee-from", from.id.to_string()),
         ("levee-folder", from.folder.clone()),
-        ("levee-level", "2".to_string()),
+        ("levee-level", "14".to_string()),
         ("levee-expected-folder", to.folder.clone()),
     ];
     match rng.below(12) {

@@ -94,13 +94,6 @@ fn a_volume_that_is_served_despite_its_damage_is_not_advised_to_be_detached() {
 }
 
 #[test]
-fn salvage_is_refused_while_a_copy_is_on_a_daemon_of_0_2_0() {
-    let mut scene = Scene::detached();
-    scene.observed.software.insert(NodeId(2), (Uuid::from_u128(2), Software::release_0_2()));
-    assert!(salvage::plan(&scene.view(), "v").unwrap_err().detail.contains("upgrade node 'n2'"));
-}
-
-#[test]
 fn a_repository_that_is_away_is_told() {
     let mut scene = Scene::well();
     scene.repair();

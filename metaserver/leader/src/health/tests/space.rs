@@ -18,7 +18,7 @@ impl Scene {
         for index in 0..count {
             let request = AllocateChunks { epoch: self.report().epoch, indexes: vec![index] };
             let (alive, full) = (self.state.node_ids().collect(), self.observed.full_disks(&self.state));
-            let space = for_placement(&self.state, &self.observed, Demand::NewChunks, self.now);
+            let space = Some(for_placement(&self.state, &self.observed, Demand::NewChunks, self.now));
             if self.state.apply(&Placing { name: "v".into(), request, alive, full, space }).is_err() {
                 return index.into();
             }
@@ -85,7 +85,7 @@ fn a_node_that_is_down_does_not_stop_new_chunks_on_overcommitted_disks() {
 }
 
 #[test]
-fn disks_of_older_daemons_are_not_overcommitted_and_warn_too() {
+fn disks_without_a_fill_report_are_not_overcommitted_and_warn_too() {
     let mut scene = Scene::well();
     assert_eq!(scene.allocate(1000), CHUNKS);
     assert_eq!(scene.capacity(), [("chunks".into(), W::Full, Severity::Warning)]);
@@ -98,7 +98,7 @@ fn one_disk_or_shard_that_fills_up_is_reported_in_an_empty_cluster() {
     assert_eq!(scene.capacity(), []);
     scene.fill(2, CHUNK_SIZE, 1, 80);
     assert_eq!(scene.capacity(), [("disks".into(), W::Filling, Severity::Info)]);
-    let space = for_placement(&scene.state, &scene.observed, Demand::NewChunks, scene.now).unwrap();
+    let space = for_placement(&scene.state, &scene.observed, Demand::NewChunks, scene.now);
     assert_eq!(space.filling, BTreeSet::from([DiskId(2)]));
     scene.fill(2, CHUNK_SIZE, 1, 95);
     assert_eq!(scene.capacity(), [("disks".into(), W::Full, Severity::Warning)]);
