@@ -4,8 +4,8 @@
 //! header of kind BUNDLE | entry, message | entry, message | ... | data | data | ...
 //! ```
 //!
-//! The messages keep their order, ids and credits, so the layers above see no difference. A caller bundles from
-//! protocol version 4 on, and a server once it has received a bundle. A message that is alone gets an ordinary frame.
+//! The messages keep their order, ids and credits, so the layers above see no difference. A caller bundles once it
+//! has entered, and a server once it has received a bundle. A message that is alone gets an ordinary frame.
 
 use crate::frame::{Batch, Frame, Label, TooLarge};
 use crate::limits::{LEAST_LARGE, MAX_BUNDLE_META, MOST_LARGE};
@@ -16,8 +16,6 @@ use levee_proto::wire::{BUNDLE, FrameHeader, MAX_META, Malformed, Spent};
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// The first protocol version with bundles.
-pub(crate) const FIRST_VERSION: u16 = 4;
 const INVALID: Malformed = Malformed("lengths in a bundle");
 
 /// The fields of a [`FrameHeader`] that differ between the messages of a bundle.

@@ -9,7 +9,7 @@ use crate::rights::Rights;
 use crate::stream::Stream;
 use levee_buffer::Bytes;
 use levee_proto::NodeId;
-use levee_proto::wire::{Reply, Status, Versions};
+use levee_proto::wire::{Reply, Status};
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
 
@@ -22,8 +22,6 @@ pub(crate) struct Conn {
     pub peer: Cell<Option<NodeId>>,
     /// It has sent a valid preface, or the beginning of a frame in an open cluster.
     pub has_spoken: Cell<bool>,
-    /// The protocol version that both ends have agreed on.
-    pub version: Cell<u16>,
     pub rights: RefCell<Rights>,
     pub credits: RefCell<Credits>,
     /// Most bytes of answers that the peer may leave untaken.
@@ -37,7 +35,6 @@ impl Conn {
             seat: OnceCell::new(),
             peer: Cell::new(None),
             has_spoken: Cell::new(false),
-            version: Cell::new(Versions::IMPLIED.newest),
             rights: RefCell::default(),
             credits: RefCell::new(Credits::new(limits.max_requests.max(1), limits.max_bytes)),
             max_queued: limits.max_bytes as usize + MAX_FRAME + limits.max_requests as usize * 2 * MAX_DETAIL,
@@ -49,8 +46,7 @@ impl Conn {
     }
 
     /// Answers a request and gives its credits back.
-    pub fn answer(&self, id: u64, kind: u16, cost: usize, mut reply: Reply, data: Bytes) {
-        reply.downgrade(self.version.get());
+    pub fn answer(&self, id: u64, kind: u16, cost: usize, reply: Reply, data: Bytes) {
         self.credits.borrow_mut().release(cost);
         if !self.link.is_closed() {
             self.transmit(id, kind, &reply, data);

@@ -23,7 +23,6 @@ pub(crate) const HELLO_ID: u64 = 0;
 
 /// A connection whose hello was accepted. It ends no other connection before it has entered.
 pub(crate) struct Connected {
-    pub version: u16,
     pub link: Rc<Link>,
     pub credits: Credits,
     pub ticket: Ticket,
@@ -115,19 +114,19 @@ async fn greet(config: &ClientConfig, stream: Stream) -> Result<Connected, Reaso
     link.send_one(label, |out| hello.encode(out)).await?;
     let frame = receive_one(link.stream(), &mut buf).await?;
     buf.set_max_frame(MAX_FRAME);
-    let (credits, ticket, version) = granted(config, &hello, frame)?;
-    Ok(Connected { link, credits, ticket, version, buf })
+    let (credits, ticket) = granted(config, &hello, frame)?;
+    Ok(Connected { link, credits, ticket, buf })
 }
 
 /// What the peer's answer to the hello grants.
-fn granted(config: &ClientConfig, hello: &Request, frame: Frame) -> Result<(Credits, Ticket, u16), Reason> {
+fn granted(config: &ClientConfig, hello: &Request, frame: Frame) -> Result<(Credits, Ticket), Reason> {
     if frame.header.kind.get() != hello.kind() | REPLY_BIT {
         return Err("malformed frame: not an answer to the hello".into());
     }
     match Reply::decode(frame.header.kind.get(), frame.header.status.get(), frame.meta, frame.data.len()) {
         Ok(Reply::Hello { max_requests, max_bytes, ticket, version }) if max_requests > 0 => {
             Versions::SUPPORTED.agree(Versions::only(version)).map_err(|e| Reason::from(e.to_string()))?;
-            Ok((Credits::new(max_requests.min(config.limits.max_in_flight.max(1)), max_bytes), ticket, version))
+            Ok((Credits::new(max_requests.min(config.limits.max_in_flight.max(1)), max_bytes), ticket))
         }
         Ok(Reply::Error { detail, .. }) => Err(format!("it refuses: {detail}").into()),
         Ok(_) => Err("malformed frame: a hello that grants nothing".into()),

@@ -60,7 +60,7 @@ fn what_is_too_large_leaves_the_batch_as_it_was() {
     assert!(batch.is_empty() && batch.is_sent());
 }
 
-/// What release 0.2.0 sends for the second frame of a secured link.
+/// What the previous release sends for the second frame of a secured link.
 #[test]
 fn sealed_frames_keep_their_bytes() {
     let expected = [

@@ -122,7 +122,7 @@ impl Link {
         outbox.push(seal.as_mut(), label, encode, data)
     }
 
-    /// The peer understands bundles.
+    /// Lets later messages share frames. The greeting is never bundled.
     pub fn enable_bundles(&self) {
         self.bundles.set(true);
     }

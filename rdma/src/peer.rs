@@ -17,11 +17,11 @@ use crate::pending::{Done, Pending, Table};
 use crate::responder::dropped;
 use crate::rights::Presented;
 use crate::upgrade::Upgrade;
-use crate::{bundle, verbs};
+use crate::verbs;
 use levee_backoff::Backoff;
 use levee_buffer::Bytes;
 use levee_proto::VolumeId;
-use levee_proto::wire::{GRANT, REPLY_BIT, Reply, Request, Status, Versions};
+use levee_proto::wire::{GRANT, REPLY_BIT, Reply, Request, Status};
 use levee_reactor::{ExpectedResponse, sleep};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -37,8 +37,6 @@ pub(crate) struct Peer {
     /// Failures found inside `call` are delivered from here.
     later: Later<(Done, LinkError)>,
     pinging: Cell<bool>,
-    /// The protocol version of the current connection.
-    version: Cell<u16>,
     latency: Latency,
     presented: RefCell<Presented>,
     upgrade: Upgrade,
@@ -92,7 +90,6 @@ impl Peer {
             state: RefCell::new(state),
             later: Later::default(),
             pinging: Cell::new(false),
-            version: Cell::new(Versions::IMPLIED.newest),
             latency: Latency::default(),
             presented: RefCell::default(),
             upgrade: Upgrade::default(),
@@ -306,8 +303,7 @@ fn transmit_call(
     peer: &Peer,
     call: Waiting,
 ) -> Result<(), (Done, LinkError)> {
-    let Waiting { gateway, mut request, data, charge, done } = call;
-    request.downgrade(peer.version.get());
+    let Waiting { gateway, request, data, charge, done } = call;
     let due = |volume| peer.presented.borrow_mut().due(&peer.config.security.keyring, volume);
     if let Some(grant) = link.certificate().and(gateway).and_then(due) {
         // If it does not fit, the request is denied.
@@ -366,9 +362,8 @@ async fn drive(peer: Rc<Peer>) {
 }
 
 /// Serves one connection to its end.
-async fn run(peer: &Rc<Peer>, Connected { link, credits, ticket, version, mut buf }: Connected) -> Reason {
+async fn run(peer: &Rc<Peer>, Connected { link, credits, ticket, mut buf }: Connected) -> Reason {
     let begun = Instant::now();
-    peer.version.set(version);
     peer.pinging.set(false);
     peer.latency.reset();
     peer.presented.take();
@@ -381,9 +376,7 @@ async fn run(peer: &Rc<Peer>, Connected { link, credits, ticket, version, mut bu
         let label = Label::request(enter.kind(), HELLO_ID);
         // So short a message always fits.
         let _ = link.send(label, |out| enter.encode(out), Bytes::new());
-        if version >= bundle::FIRST_VERSION {
-            link.enable_bundles();
-        }
+        link.enable_bundles();
         peer.enter(Phase::Up(link.clone()));
     }
     levee_reactor::spawn_local(transmit(link.clone())).detach();

@@ -304,7 +304,6 @@ async fn greet(shared: &Shared, conn: &Conn, buf: &mut RecvBuffer) -> Result<Hel
     let (reply, result) = match verdict {
         Ok((hello, version)) => {
             let ServerLimits { max_requests, max_bytes, .. } = shared.limits;
-            conn.version.set(version);
             let seat = conn.seat.get_or_init(|| shared.callers.offer(hello.caller, hello.core));
             (Reply::Hello { max_requests: max_requests.max(1), max_bytes, ticket: seat.ticket, version }, Ok(hello))
         }

@@ -33,7 +33,7 @@ const BARE_HELLO_LEN: usize = 44;
 
 fn hello() -> Hello {
     let caller = Caller { node: NodeId(1), core: 4, incarnation: [3; 16] };
-    Hello { cluster: [9; 16], caller, to: NodeId(2), core: 3, versions: Versions::IMPLIED }
+    Hello { cluster: [9; 16], caller, to: NodeId(2), core: 3, versions: Versions { oldest: 2, newest: 4 } }
 }
 
 fn requests() -> Vec<(Request, usize)> {
@@ -54,7 +54,7 @@ fn requests() -> Vec<(Request, usize)> {
         (Request::Fence { volume: VolumeId(1), era: Era(0), epoch: Epoch(5), disks: vec![DiskId(7), DiskId(2)] }, 0),
         (Request::Fence { volume: VolumeId(1), era: Era(9), epoch: Epoch::MAX, disks: vec![] }, 0),
         (Request::Replicas { volume: VolumeId(1), epoch: Epoch(5), disk: DiskId(7), after: ChunkId(9), max: 4096 }, 0),
-        (Request::Create { target: target(), adopted: true, index: None }, 0),
+        (Request::Create { target: target(), adopted: true, index: 5 }, 0),
         (write(BlockKind::Data, Crcs::of(&data)), data.len()),
         (write(BlockKind::Zero, Crcs::none()), 0),
         (
@@ -135,9 +135,10 @@ fn replies() -> Vec<(u16, Reply, usize)> {
         commit: Seq::new(Epoch(5), 7),
         sealed: Version(4),
     };
+    let shards = FencedShards { here: 2, total: 5 };
     vec![
-        (kind::HELLO, Reply::Hello { max_requests: 1, max_bytes: 2, ticket: Ticket(3), version: 2 }, 0),
-        (kind::FENCE, Reply::Fenced { disks: vec![DiskId(1), DiskId(2)], gaps: vec![DiskId(2)], shards: None }, 0),
+        (kind::HELLO, Reply::Hello { max_requests: 1, max_bytes: 2, ticket: Ticket(3), version: 4 }, 0),
+        (kind::FENCE, Reply::Fenced { disks: vec![DiskId(1), DiskId(2)], gaps: vec![DiskId(2)], shards }, 0),
         (kind::REPLICAS, Reply::Replicas { replicas: vec![summary; 3], more: true }, 0),
         (kind::WRITE, Reply::Written { spent: Spent::default() }, 0),
         (kind::READ, Reply::read(vec![entry(1), BlockEntry::absent(2)]), BLOCK_SIZE),
@@ -159,7 +160,7 @@ fn messages_survive_a_round_trip_and_no_prefix_decodes() {
         let mut meta = vec![];
         request.encode(&mut meta);
         assert_eq!(Request::decode(request.kind(), meta.clone().into(), data_len), Ok(request.clone()));
-        // A hello without its extension is that of release 0.2.0.
+        // A hello without its extension decodes, so that its sender can be told that it is too old.
         for cut in (0..meta.len()).filter(|cut| (request.kind(), *cut) != (HELLO, BARE_HELLO_LEN)) {
             let short = Bytes::copy_from_slice(&meta[..cut]);
             assert!(Request::decode(request.kind(), short, data_len).is_err(), "{request:?} cut at {cut}");
@@ -176,16 +177,10 @@ fn messages_survive_a_round_trip_and_no_prefix_decodes() {
 }
 
 #[test]
-fn only_protocol_version_4_counts_the_fenced_shards() {
-    let fenced = |shards| Reply::Fenced { disks: vec![DiskId(1)], gaps: vec![], shards };
-    let counted = Some(FencedShards { here: 2, total: 5 });
-    for (version, shards, tail) in [(3, None, &[][..]), (4, counted, &[2, 0, 0, 0, 5, 0, 0, 0])] {
-        let (mut reply, mut bytes) = (fenced(counted), Vec::new());
-        reply.downgrade(version);
-        reply.encode(&mut bytes);
-        assert_eq!(bytes[12..], *tail);
-        assert_eq!(Reply::decode(kind::FENCE | REPLY_BIT, 0, bytes.into(), 0), Ok(fenced(shards)));
-    }
+fn the_index_of_a_new_chunk_is_bounded() {
+    let mut meta = vec![];
+    Request::Create { target: target(), adopted: true, index: 1 << 24 }.encode(&mut meta);
+    assert_eq!(Request::decode(kind::CREATE, meta.into(), 0), Err(Malformed("chunk index")));
 }
 
 #[test]
@@ -322,7 +317,7 @@ fn extensions_of_a_hello_are_passed_over_if_they_may_be() {
         }
         Request::decode(HELLO, meta.into(), 0)
     };
-    let known = Ok(Request::Hello(hello()));
+    let known = Ok(Request::Hello(Hello { versions: Versions::IMPLIED, ..hello() }));
     assert_eq!(with(&[]), known);
     assert_eq!(with(&[(EXTENSION_OPTIONAL | 1, 3, b"abc"), (EXTENSION_OPTIONAL | 2, 0, b"")]), known);
     let offer = Hello { versions: Versions { oldest: 2, newest: 7 }, ..hello() };
@@ -350,7 +345,7 @@ fn what_nobody_can_have_been_given_is_not_decoded() {
         Target { epoch: Epoch(0), ..t },
         Target { epoch: Epoch(Epoch::MAX.0 + 1), ..t },
     ];
-    let absurd = targets.map(|target| Request::Create { target, adopted: true, index: None });
+    let absurd = targets.map(|target| Request::Create { target, adopted: true, index: 0 });
     let fence =
         |volume, epoch| Request::Fence { volume: VolumeId(volume), era: Era(0), epoch: Epoch(epoch), disks: vec![] };
     let write = |version| Request::Write {

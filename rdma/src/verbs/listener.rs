@@ -50,7 +50,7 @@ impl Listener {
     }
 
     pub fn accept(&self, Caller { id, theirs }: Caller) -> io::Result<Stream> {
-        let unknown = || io::Error::other("the caller is no storage daemon, or runs Levee 0.2.0 and will use TCP");
+        let unknown = || io::Error::other("the caller is no storage daemon, or its release is too old");
         let theirs = theirs.ok_or_else(unknown)?;
         self.release_failed_pool();
         self.pool.replace(Some(Pool::of(&id)?));

@@ -168,7 +168,7 @@ fn slow_peer(hello_after: Option<Duration>) -> std::net::SocketAddr {
         for stream in listener.incoming() {
             let Ok(mut stream) = stream else { return };
             if let Some(delay) = hello_after {
-                let reply = Reply::Hello { max_requests: 8, max_bytes: 1 << 20, ticket: Ticket(1), version: 2 };
+                let reply = Reply::Hello { max_requests: 8, max_bytes: 1 << 20, ticket: Ticket(1), version: 4 };
                 let mut meta = vec![];
                 reply.encode(&mut meta);
                 let header = FrameHeader::new(1 | REPLY_BIT, 0, Status::Ok, &meta, 0);

@@ -132,11 +132,7 @@ fn a_grant_allows_its_volume_and_ancestors_until_its_attachment_ends() {
                 epoch: Epoch(1),
                 disks: vec![],
             },
-            Request::Create {
-                target: Target { chunk: levee_proto::ChunkId(99), ..target() },
-                adopted: true,
-                index: None,
-            },
+            Request::Create { target: Target { chunk: levee_proto::ChunkId(99), ..target() }, adopted: true, index: 0 },
             shared(8, 4),
             shared(9, 1),
         ];

@@ -29,19 +29,8 @@ fn read_frame(stream: &mut TcpStream) -> (FrameHeader, Bytes) {
     (header, meta.into())
 }
 
-fn request_frame(id: u64, request: &Request) -> Vec<u8> {
-    let mut meta = vec![];
-    request.encode(&mut meta);
-    frame(2, request.kind(), id, &meta)
-}
-
-/// The server's response to a hello that offers these versions; `None` offers nothing, like release 0.2.0.
+/// The server's response to a hello that offers these versions; `None` offers nothing.
 fn response_to(frame_version: u16, offer: Option<Versions>) -> Reply {
-    after_hello(frame_version, offer, |_, response| response)
-}
-
-/// Sends such a hello, and continues as the client.
-fn after_hello<T: Send + 'static>(frame_version: u16, offer: Option<Versions>, client: fn(TcpStream, Reply) -> T) -> T {
     let versions = offer.unwrap_or(Versions::IMPLIED);
     let mut meta = vec![];
     Request::Hello(Hello { cluster: cluster(), caller: caller(), to: SERVER, core: 3, versions }).encode(&mut meta);
@@ -53,14 +42,14 @@ fn after_hello<T: Send + 'static>(frame_version: u16, offer: Option<Versions>, c
             let mut stream = TcpStream::connect(address).expect("it listens");
             stream.write_all(&frame(frame_version, HELLO, 0, &meta)).expect("sent");
             let (header, meta) = read_frame(&mut stream);
-            client(stream, Reply::decode(header.kind.get(), header.status.get(), meta, 0).expect("a response"))
+            Reply::decode(header.kind.get(), header.status.get(), meta, 0).expect("a response")
         });
         until(|| peer.is_finished()).await;
         peer.join().expect("no panic")
     })
 }
 
-/// The result of a request to a server that chooses this version; `None` names none, like release 0.2.0.
+/// The result of a request to a server that chooses this version; `None` names none.
 fn request_to(frame_version: u16, choice: Option<u16>) -> Result<Reply, LinkError> {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("its address");
@@ -86,8 +75,8 @@ fn request_to(frame_version: u16, choice: Option<u16>) -> Result<Reply, LinkErro
 
 #[test]
 fn a_server_chooses_the_newest_common_version() {
-    for (offer, newest) in [(None, 2), (Some(Versions::SUPPORTED), 4), (Some(Versions { oldest: 1, newest: 9 }), 4)] {
-        assert!(matches!(response_to(2, offer), Reply::Hello { version, .. } if version == newest), "{offer:?}");
+    for offer in [Versions::SUPPORTED, Versions { oldest: 2, newest: 4 }, Versions { oldest: 1, newest: 9 }] {
+        assert!(matches!(response_to(2, Some(offer)), Reply::Hello { version: 4, .. }), "{offer:?}");
     }
 }
 
@@ -96,7 +85,9 @@ fn a_server_reports_a_version_mismatch() {
     for (frame_version, offer, cause) in [
         (2, Some(Versions { oldest: 8, newest: 9 }), "written by a newer Levee (protocol 8 to 9)"),
         (9, None, "written by a newer Levee"),
-        (1, None, "the peer runs Levee 0.1.0"),
+        (2, Some(Versions { oldest: 2, newest: 3 }), "speaks link protocol 2 to 3,"),
+        (2, None, "speaks link protocol 2,"),
+        (1, None, "written by an older Levee"),
     ] {
         let Reply::Error { detail, .. } = response_to(frame_version, offer) else { panic!("accepted: {cause}") };
         assert!(detail.starts_with("version mismatch") && detail.contains(cause), "{detail}");
@@ -104,63 +95,35 @@ fn a_server_reports_a_version_mismatch() {
 }
 
 #[test]
-fn a_client_works_with_a_server_that_does_not_negotiate() {
-    assert_eq!(request_to(2, None), Ok(echo(7)));
-    assert_eq!(request_to(2, Some(2)), Ok(echo(7)));
+fn a_client_works_with_a_server_that_chooses_its_version() {
+    assert_eq!(request_to(2, Some(4)), Ok(echo(7)));
 }
 
 #[test]
 fn a_client_reports_a_version_mismatch() {
-    for (frame_version, choice) in [(2, Some(9)), (9, None), (1, None)] {
+    for (frame_version, choice) in [(2, Some(9)), (2, Some(3)), (2, None), (9, None), (1, None)] {
         let error = request_to(frame_version, choice).expect_err("no link").to_string();
         assert!(error.contains("version mismatch"), "{error}");
     }
 }
 
-/// The first frame that a server of this version receives, once the client has entered.
-fn first_frame_at(version: u16, requests: Vec<Request>) -> (FrameHeader, Bytes) {
+#[test]
+fn a_client_enters_with_a_frame_of_its_own_and_then_bundles() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("its address");
     let server = std::thread::spawn(move || {
         let (mut stream, _) = listener.accept().expect("a client");
         read_frame(&mut stream);
         let mut meta = vec![];
-        Reply::Hello { max_requests: 8, max_bytes: 1 << 20, ticket: Ticket(1), version }.encode(&mut meta);
+        Reply::Hello { max_requests: 8, max_bytes: 1 << 20, ticket: Ticket(1), version: 4 }.encode(&mut meta);
         stream.write_all(&frame(2, HELLO | REPLY_BIT, 0, &meta)).expect("sent");
         assert_eq!(read_frame(&mut stream).0.kind.get(), Request::Enter { ticket: Ticket(1) }.kind());
-        read_frame(&mut stream)
+        assert_eq!(read_frame(&mut stream).0.kind.get(), BUNDLE);
     });
     run(move || async move {
         let client = Client::remote(config(address));
-        requests.into_iter().for_each(|request| client.call(request, Bytes::new(), drop));
+        (0..3).for_each(|number| client.call(numbered(number), Bytes::new(), drop));
         until(|| server.is_finished()).await;
         server.join().expect("no panic")
     })
-}
-
-#[test]
-fn a_server_of_version_2_gets_no_chunk_index() {
-    let create = |index| Request::Create { target: target(), adopted: true, index };
-    for (version, expected) in [(2, None), (3, Some(5))] {
-        let (header, meta) = first_frame_at(version, vec![create(Some(5))]);
-        assert_eq!(Request::decode(header.kind.get(), meta, 0), Ok(create(expected)));
-    }
-}
-
-#[test]
-fn only_a_server_of_version_4_gets_bundles() {
-    let kinds = [2, 3, 4].map(|version| first_frame_at(version, (0..3).map(numbered).collect()).0.kind.get());
-    assert_eq!(kinds, [numbered(0).kind(), numbered(0).kind(), BUNDLE]);
-}
-
-#[test]
-fn a_client_of_version_2_gets_no_bundles() {
-    let kind = after_hello(2, None, |mut stream, response| {
-        let Reply::Hello { ticket, .. } = response else { panic!("refused: {response:?}") };
-        let requests = [Request::Enter { ticket }, numbered(1), numbered(2), numbered(3)];
-        let frames: Vec<_> = (0..).zip(&requests).flat_map(|(id, request)| request_frame(id, request)).collect();
-        stream.write_all(&frames).expect("sent");
-        read_frame(&mut stream).0.kind.get()
-    });
-    assert_eq!(kind, numbered(1).kind() | REPLY_BIT);
 }

@@ -3,7 +3,6 @@
 use super::codes::Status;
 use super::limits::{MAGIC, MAX_DATA, MAX_META};
 use super::spent::Spent;
-use super::versions::Versions;
 use thiserror::Error;
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
@@ -31,7 +30,7 @@ pub struct FrameHeader {
 }
 const _: () = assert!(size_of::<FrameHeader>() == HEADER_LEN);
 
-/// The version in the frames that this build sends. A link may use a later one only after both ends agreed on it.
+/// The version of the header's layout. The hello negotiates the version of the messages.
 const FRAME_VERSION: u16 = 2;
 /// Bytes of a [`FrameHeader`].
 pub const HEADER_LEN: usize = 40;
@@ -44,7 +43,7 @@ pub const REPLY_BIT: u16 = 0x8000;
 pub struct Malformed(pub &'static str);
 
 impl Malformed {
-    const OLDER: Malformed = Malformed("the peer runs Levee 0.1.0: upgrade it");
+    const OLDER: Malformed = Malformed("the frame was written by an older Levee: upgrade the peer");
     const NEWER: Malformed = Malformed("the frame was written by a newer Levee: upgrade this daemon");
 
     fn is_version_mismatch(&self) -> bool {
@@ -101,10 +100,10 @@ impl FrameHeader {
         if h.header_crc.get() != crc32c::crc32c(&bytes[..HEADER_LEN - 4]) {
             return Err(Malformed("header checksum"));
         }
-        if h.version.get() < Versions::SUPPORTED.oldest {
+        if h.version.get() < FRAME_VERSION {
             return Err(Malformed::OLDER);
         }
-        if h.version.get() > Versions::SUPPORTED.newest {
+        if h.version.get() > FRAME_VERSION {
             return Err(Malformed::NEWER);
         }
         if h.meta_len.get() as usize > MAX_META || h.data_len.get() as usize > MAX_DATA {

@@ -61,9 +61,7 @@ pub enum Reply {
     /// `gaps`: those of `disks` whose log has once lost something. They may have forgotten replicas: one that is not
     /// there counts for nothing, like a damaged one, and not for one that holds nothing. Recreated (not adopted from
     /// birth), it is damaged.
-    ///
-    /// `shards`: absent before protocol version 4.
-    Fenced { disks: Vec<DiskId>, gaps: Vec<DiskId>, shards: Option<FencedShards> },
+    Fenced { disks: Vec<DiskId>, gaps: Vec<DiskId>, shards: FencedShards },
     /// The volume's replicas on the disk, by chunk; `more` if there are others behind the last.
     Replicas { replicas: Vec<ReplicaSummary>, more: bool },
     /// One entry per block asked for; the data of those with kind `Data` follows in order.
@@ -121,13 +119,6 @@ impl Reply {
         }
     }
 
-    /// Removes what a peer of this protocol version does not know.
-    pub fn downgrade(&mut self, version: u16) {
-        if let (Reply::Fenced { shards, .. }, ..=3) = (self, version) {
-            *shards = None;
-        }
-    }
-
     /// Appends the message to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let mut o = Out(out);
@@ -143,9 +134,7 @@ impl Reply {
                         o.u32(disk.0);
                     }
                 }
-                if let Some(shards) = shards {
-                    o.u32(shards.here).u32(shards.total);
-                }
+                o.u32(shards.here).u32(shards.total);
             }
             Reply::Replicas { replicas, more } => {
                 o.u8(u8::from(*more)).u32(replicas.len() as u32);
@@ -246,7 +235,7 @@ impl Reply {
     fn decode_fenced(i: &mut In) -> Decoded<Reply> {
         let mut list = || i.list(4, MAX_FENCED_DISKS, |i| Ok(DiskId(i.u32()?)));
         let (disks, gaps) = (list()?, list()?);
-        let shards = if i.0.is_empty() { None } else { Some(FencedShards { here: i.u32()?, total: i.u32()? }) };
+        let shards = FencedShards { here: i.u32()?, total: i.u32()? };
         Ok(Reply::Fenced { disks, gaps, shards })
     }
 

@@ -59,8 +59,8 @@ pub enum Request {
     /// `after`, at most `max`, by chunk.
     Replicas { volume: VolumeId, epoch: Epoch, disk: DiskId, after: ChunkId, max: u32 },
     /// Make an empty replica. `adopted`: it is new with the chunk, so there is nothing to reconcile. `index`: the
-    /// chunk's position in its volume, from protocol version 3 on.
-    Create { target: Target, adopted: bool, index: Option<u32> },
+    /// chunk's position in its volume.
+    Create { target: Target, adopted: bool, index: u32 },
     /// Write `count` blocks from `block` on, at a version. `Data` carries the blocks and their CRCs, `Zero` none.
     Write { target: Target, kind: BlockKind, version: Version, seq: Seq, block: u32, count: u32, crcs: Crcs },
     /// Read `count` blocks from `block` on, as `view` sees them. `reconcile`: for a takeover, from a replica that has
@@ -135,7 +135,7 @@ pub(super) mod kind {
 pub const HELLO: u16 = kind::HELLO;
 /// Kind of a frame whose message is a signed [`Grant`](crate::api::Grant). It is not answered.
 pub const GRANT: u16 = kind::GRANT;
-/// Kind of a frame that carries several requests or responses, from protocol version 4 on.
+/// Kind of a frame that carries several requests or responses.
 pub const BUNDLE: u16 = kind::BUNDLE;
 
 impl Request {
@@ -165,13 +165,6 @@ impl Request {
         }
     }
 
-    /// Removes what a peer with this protocol version cannot decode.
-    pub fn downgrade(&mut self, version: u16) {
-        if let (Request::Create { index, .. }, ..=2) = (self, version) {
-            *index = None;
-        }
-    }
-
     /// Appends the message to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let mut o = Out(out);
@@ -190,8 +183,7 @@ impl Request {
                 o.u64(volume.0).u32(epoch.0).u32(disk.0).u64(after.0).u32(*max);
             }
             Request::Create { target, adopted, index } => {
-                o.target(target).u8(u8::from(*adopted));
-                o.0.extend(index.iter().flat_map(|index| index.to_le_bytes()));
+                o.target(target).u8(u8::from(*adopted)).u32(*index);
             }
             Request::Write { target, kind, version, seq, block, count, crcs } => {
                 o.target(target).u8(*kind as u8).u32(version.0).u64(seq.0).u32(*block).u32(*count);
@@ -411,13 +403,9 @@ impl In<'_> {
             config: ConfigNo(self.u32()?),
         })
     }
-    /// Absent at the end of a message.
-    fn chunk_index(&mut self) -> Decoded<Option<u32>> {
-        if self.0.is_empty() {
-            return Ok(None);
-        }
+    fn chunk_index(&mut self) -> Decoded<u32> {
         match self.u32()? {
-            index @ ..MAX_CHUNKS => Ok(Some(index)),
+            index @ ..MAX_CHUNKS => Ok(index),
             _ => Err(Malformed("chunk index")),
         }
     }

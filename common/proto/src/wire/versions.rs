@@ -1,8 +1,7 @@
 //! Versions of the link protocol, and how the two ends of a link agree on one.
 //!
-//! The hello and its response always travel in frames of version 2, which every release since 0.2.0 reads. An optional
-//! extension of the hello offers a range of versions, and the same extension of the response names the chosen one. A
-//! peer that sends no extension speaks version 2 only.
+//! An extension of the hello offers a range of versions, and the same extension of the response names the chosen one.
+//! The hello and its response keep their layout in all versions, so that a peer that is too old can be told so.
 
 use super::limits::PROTO_VERSION;
 use std::fmt;
@@ -16,8 +15,8 @@ pub struct Versions {
 
 impl Versions {
     /// The versions that this build speaks.
-    pub const SUPPORTED: Versions = Versions { oldest: 2, newest: PROTO_VERSION };
-    /// Those of release 0.2.0, which does not negotiate.
+    pub const SUPPORTED: Versions = Versions::only(PROTO_VERSION);
+    /// Those of a peer that sends no extension.
     pub const IMPLIED: Versions = Versions::only(2);
 
     pub const fn only(version: u16) -> Versions {

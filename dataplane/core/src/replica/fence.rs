@@ -134,7 +134,7 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
         let here = done.iter().map(|(_, disk)| disk.shards.mine.len() as u32).sum();
         let total = done.iter().map(|(_, disk)| u32::from(disk.shards.total)).sum();
         let disks = done.into_iter().map(|(id, _)| id).collect();
-        Reply::Fenced { disks, gaps, shards: Some(FencedShards { here, total }) }
+        Reply::Fenced { disks, gaps, shards: FencedShards { here, total } }
     }
 
     /// A page of what this core's part of a disk holds of the volume, for the epoch that has fenced it.

@@ -192,7 +192,7 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
         });
     }
 
-    fn create(&self, target: Target, adopted: bool, index: Option<u32>, reply: impl Respond) {
+    fn create(&self, target: Target, adopted: bool, index: u32, reply: impl Respond) {
         let shard = match self.admit_volume(&target) {
             Ok(shard) => shard,
             Err(refusal) => return reply(refusal, Bytes::new()),
@@ -212,7 +212,7 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
             config: target.config,
             adopted: if adopted { target.epoch } else { Epoch(0) },
         };
-        let durable = shard.create_replica_at(new, index);
+        let durable = shard.create_replica_at(new, Some(index));
         if crate::mutant!("replica answered before it is made") {
             return reply(Reply::Done, Bytes::new());
         }

@@ -145,7 +145,7 @@ async fn in_use(rt: &TestRuntime, disk: &MemDisk) -> Service {
     let service = open(rt, disk).await;
     ask(rt, &service, fence(1)).await;
     for chunk in 1..=2 {
-        let create = Request::Create { target: target(chunk, 1), adopted: true, index: None };
+        let create = Request::Create { target: target(chunk, 1), adopted: true, index: 0 };
         assert_eq!(ask(rt, &service, (create, Bytes::new())).await, Reply::Done);
     }
     service
@@ -186,7 +186,7 @@ fn a_replica_that_was_made_outlives_a_crash() {
             ask(&rt, &service, fence(1)).await;
             let after: Rc<RefCell<Option<MemDisk>>> = Rc::default();
             let (at_answer, live) = (after.clone(), disk.clone());
-            let create = Request::Create { target: target(1, 1), adopted: true, index: None };
+            let create = Request::Create { target: target(1, 1), adopted: true, index: 0 };
             let made = send(&service, (create, Bytes::new()), move || {
                 *at_answer.borrow_mut() = Some(live.fork(CrashStyle::LoseAll, 1));
             });
@@ -307,7 +307,7 @@ fn a_fenced_disk_tells_what_it_holds_in_pages_that_changes_do_not_confuse() {
     test(1, async |rt, disk| {
         let service = in_use(&rt, &disk).await;
         for chunk in [6, 4, 9, 7, 12] {
-            let create = Request::Create { target: target(chunk, 1), adopted: true, index: None };
+            let create = Request::Create { target: target(chunk, 1), adopted: true, index: 0 };
             assert_eq!(ask(&rt, &service, (create, Bytes::new())).await, Reply::Done);
         }
         let page = |epoch, after, max| {
@@ -329,7 +329,7 @@ fn a_fenced_disk_tells_what_it_holds_in_pages_that_changes_do_not_confuse() {
             service.delete(DiskId(1), ChunkId(chunk), ReplicaId(chunk)).await.unwrap();
         }
         for chunk in [3, 10] {
-            let create = Request::Create { target: target(chunk, 2), adopted: false, index: None };
+            let create = Request::Create { target: target(chunk, 2), adopted: false, index: 0 };
             assert_eq!(ask(&rt, &service, (create, Bytes::new())).await, Reply::Done);
         }
         assert_eq!(page(2, 4, 3), Ok((vec![6, 7, 10], true)));
@@ -353,7 +353,7 @@ fn a_repeated_write_is_acknowledged_only_when_the_first_is_durable() {
     test(1, async |rt, disk| {
         let service = open(&rt, &disk).await;
         ask(&rt, &service, fence(1)).await;
-        ask(&rt, &service, (Request::Create { target: target(1, 1), adopted: true, index: None }, Bytes::new())).await;
+        ask(&rt, &service, (Request::Create { target: target(1, 1), adopted: true, index: 0 }, Bytes::new())).await;
         let responses = [1, 2, 1].map(|counter| send(&service, write(1, 1, counter), || {}));
         assert!(responses.iter().all(|response| response.borrow().is_none()));
         rt.sleep(Duration::from_secs(2)).await;

@@ -29,7 +29,7 @@ impl NotFenced {
 struct FencedPart {
     /// It may have forgotten replicas.
     has_gap: bool,
-    shards: Option<FencedShards>,
+    shards: FencedShards,
 }
 
 impl<R: Runtime, C: Cluster> Peers<R, C> {
@@ -179,7 +179,7 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
 
 /// A node may have restarted with more cores than this gateway knows of. The replicas on those would look absent.
 fn misses_shards(parts: &[FencedPart]) -> bool {
-    let counts = || parts.iter().filter_map(|part| part.shards);
+    let counts = || parts.iter().map(|part| part.shards);
     let fenced: u64 = counts().map(|count| u64::from(count.here)).sum();
     counts().any(|count| u64::from(count.total) != fenced)
 }

@@ -40,7 +40,7 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         }
         let target = self.fragment_target(pack, code, fragment);
         let open = OpenFragment { generation: session.generation.get(), session, target };
-        self.send_to(&open, Request::Create { target, adopted: true, index: Some(index) }, Bytes::new()).await?;
+        self.send_to(&open, Request::Create { target, adopted: true, index }, Bytes::new()).await?;
         Ok(open)
     }
 

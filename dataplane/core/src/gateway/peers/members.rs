@@ -273,7 +273,7 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         if !session.is_up() {
             return Err(PeerError::Lost);
         }
-        let request = |target| Request::Create { target, adopted, index: Some(chunk.index) };
+        let request = |target| Request::Create { target, adopted, index: chunk.index };
         let manner = Manner { waits: waits_for(chunk), harmless: Harmless::All, what: "a creation" };
         let created = self.ask_member(chunk, slot, manner, request, Bytes::new()).await;
         let (_, reply) = created.inspect_err(|e| self.complain(&session, e, "a replica could not be created"))?;

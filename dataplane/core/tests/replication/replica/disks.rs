@@ -76,7 +76,7 @@ async fn two_disks(rt: &TestRuntime, first: MemDisk) -> (Service<Hanging>, [Hang
         ReplicaService::new(rt.clone(), [DiskId(1), DiskId(2)].into_iter().zip(shards).collect::<BTreeMap<_, _>>());
     ask(rt, &service, fence(1)).await;
     for chunk in 1..=4 {
-        let create = Request::Create { target: on(chunk, 1), adopted: true, index: None };
+        let create = Request::Create { target: on(chunk, 1), adopted: true, index: 0 };
         assert_eq!(ask(rt, &service, (create, Bytes::new())).await, Reply::Done);
     }
     (service, disks)
@@ -128,7 +128,7 @@ fn a_failed_disk_fails_alone() {
         assert_eq!(status(&ask(&rt, &service, write_on(3, 2, 1)).await), Status::Ok);
         let read =
             Request::Read { target: on(1, 2), block: 5, count: 1, view: View::of(Version::FIRST), reconcile: true };
-        let create = Request::Create { target: on(1, 2), adopted: false, index: None };
+        let create = Request::Create { target: on(1, 2), adopted: false, index: 0 };
         let list = Request::List { target: on(1, 2), from: 0, from_version: Version::MAX, max: 1, above: Seq::ZERO };
         for request in [read, create, list] {
             assert_eq!(status(&ask(&rt, &service, (request, Bytes::new())).await), Status::Io);
@@ -201,7 +201,7 @@ fn a_disk_that_may_have_forgotten_replicas_says_so() {
         assert_eq!(told, [(2, false)]);
         let create = |chunk, adopted| {
             let target = Target { disk: DiskId(1), ..on(chunk, 2) };
-            (Request::Create { target, adopted, index: None }, Bytes::new())
+            (Request::Create { target, adopted, index: 0 }, Bytes::new())
         };
         for (chunk, adopted) in [(1, false), (5, true), (6, false)] {
             assert_eq!(ask(&rt, &service, create(chunk, adopted)).await, Reply::Done);

@@ -127,7 +127,7 @@ impl Draw<'_> {
                 let (era, epoch) = self.fence(epoch);
                 Request::Fence { volume, era, epoch, disks: vec![target.disk] }
             }
-            8 => Request::Create { target, adopted: self.rng.chance(50), index: None },
+            8 => Request::Create { target, adopted: self.rng.chance(50), index: 0 },
             9 => Request::Read { target, block, count, view, reconcile: self.rng.chance(50) },
             10 => Request::List {
                 target,
