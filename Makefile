@@ -20,7 +20,8 @@ REFUSE_DURING_TESTS = [ ! -e $(TARGET)/test.lock ] || [ "$$LEVEE_LOCKED_TARGET" 
 # SC2034 and SC2154: a file that is sourced has variables of the other's. SC2054: the commas are QEMU's.
 SHELLCHECK := shellcheck --severity warning --shell bash --external-sources --source-path SCRIPTDIR --exclude SC2034,SC2154,SC2054
 
-# Parameter of `make e2e` and `make bench`: the one test or benchmark to run.
+# Parameter of `make e2e`, `make sim`, `make faults`, `make fuzz` and `make bench`: the one test or campaign to run.
+# For `make upgrade-test`: scenarios, separated by commas.
 # For `make test` and `make test-full`: subjects, separated by commas. A wrong one lists the right ones.
 ONLY ?=
 # Parameter of `make test-full`: when to skip the steps that an unfinished run has passed: never, unchanged (if the
@@ -29,7 +30,7 @@ RESUME ?= unchanged
 # Parameters of `make quick`: a crate, such as core, and parts of the names of its tests.
 CRATE ?=
 FILTER ?=
-# Parameters of `make faults` and `make kill`: how many rounds, and the seed that fixes what happens in each.
+# Parameters of `make faults`: how many rounds, and the seed that fixes what happens in each.
 N ?= 200
 SEED ?= 1
 # Parameter of `make faults`: kinds of faults, separated by commas; all of them if empty.
@@ -41,18 +42,16 @@ SWEEP ?=
 PEERS ?=
 # Parameter of `make bench` (3 if empty) and of `make bench-failover` (100): how often it is all done.
 ROUNDS ?=
-# Parameter of `make bench`: RELEASE=0.3.0 measures the programs of that release, and writes target/bench/0.3.0.json.
+# Parameter of `make bench`: RELEASE=0.4.0 measures the programs of that release, and writes target/bench/0.4.0.json.
 RELEASE ?=
 # Parameter of `make bench`: a release, or a directory of programs, that takes part in the same rounds; none if empty.
-BASELINE ?= $(if $(RELEASE),,0.3.0)
+BASELINE ?= $(if $(RELEASE),,$(file <tests/compatibility/releases/previous))
 # Parameters of `make bench`: workloads or groups, separated by commas (`levee-bench suite --help` lists them), and
 # whether the timeline of failures is measured (TIMELINE=0 skips it).
 WORKLOADS ?= default
 TIMELINE ?= 1
 # Parameter of `make bench-instructions`: how many of the most expensive functions are listed.
 FUNCTIONS ?= 0
-# Parameter of `make upgrade-test`: the scenarios, separated by spaces; all of them if empty.
-SCENARIOS ?=
 # Parameters of `make bench-compare`: two results of `make bench`.
 OLD ?=
 NEW ?= $(TARGET)/bench/latest.json
@@ -79,7 +78,7 @@ help-all:
 # Set BUILT=1 to skip the build.
 build: ## Build the daemons and the tools (target/release)
 	@$(if $(BUILT),,$(REFUSE_DURING_TESTS))
-	$(if $(BUILT),,$(CARGO) build --release --workspace --exclude levee-sim --exclude levee-workspace $(FEATURES))
+	$(if $(BUILT),,$(CARGO) build --release --workspace --exclude levee-sim $(FEATURES))
 
 # Unoptimized and without RDMA, which makes the build a third as long.
 demo: ## Build the programs, kill daemons under a guest that writes, and check every acknowledged byte
@@ -110,8 +109,7 @@ lint: format lint-sources clippy ## Format, lints and the rules for dependencies
 e2e: build deps ## Run the end-to-end tests, or ONLY=NAME
 	tests/e2e/run $(if $(ONLY),--only $(ONLY))
 
-sim: levee-sim ## Simulate SEEDS clusters under faults, from seed FROM on
-	$(SIM) $(CAMPAIGN)
+sim: sim-$(or $(ONLY),cluster) ## Simulate SEEDS clusters under faults, from seed FROM on; or ONLY=repair, sites, fencing or backups
 
 model: build ## Explore every execution of the protocol within larger bounds than the tests do (tens of minutes)
 	$(BIN)/levee-model check --large
@@ -120,13 +118,9 @@ mutants: $(if $(BUILT),,unit-build levee-sim) ## Switch every rule off in turn: 
 	$(TARGET)/debug/levee-model mutants
 	$(SIM) mutants $$(tools/dev/unit paths | grep -E '/(levee_core|replication|state)-' | tac)
 
-faults: build deps ## Do N rounds of faults to a cluster under verified load; SEED repeats them, KINDS chooses
-	$(BIN)/levee-faults --rounds $(N) --seed $(SEED) $(if $(KINDS),--kinds $(KINDS)) --nodes 5 --cores 2 --dir $(TARGET)/faults \
-		$(FREE_PORTS)
-	$(if $(KINDS),,$(BIN)/levee-faults --rounds $$((1 + $(N) / 10)) --seed $(SEED) --loop-devices --cores 2 \
-		--dir $(TARGET)/faults-devices $(FREE_PORTS))
+faults: $(or $(ONLY),daemons)-faults ## Do N rounds of faults to a cluster under verified load, or run the campaign ONLY=NAME
 
-fuzz: fuzz-ports fuzz-api ## Send random and mutated messages to the daemons' ports and to the API
+fuzz: $(addprefix fuzz-,$(or $(ONLY),ports api)) ## Send random and mutated messages to the daemons' ports and to the API, or ONLY=ports or api
 
 bench: $(addprefix bench-,$(or $(ONLY),suite $(if $(filter default,$(WORKLOADS)),host))) ## Compare with the raw disk and qemu-storage-daemon, or run the benchmark ONLY=NAME
 

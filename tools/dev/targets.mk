@@ -1,7 +1,7 @@
 # Steps of `make test` and `make test-full`.
 
-.PHONY: deps deps-check deps-test format clippy lint-sources runner-test alone unit-build unit deb-check levee-sim \
-	guest-image unit-paths sim-backups sim-sites sim-fencing sim-repair sim-profile
+.PHONY: deps deps-check deps-test format clippy lint-sources runner-test alone unit-build deb-check levee-sim \
+	guest-image unit-paths sim-backups sim-cluster sim-sites sim-fencing sim-repair sim-profile features features-check
 
 deps: ## Install what tests, demo and benchmarks need (Debian, apt)
 	@tools/dev/deps
@@ -22,7 +22,12 @@ lint-sources: deps-check
 		$$(git ls-files -co --exclude-standard '*.sh' ':!*/guest.d/*') tools/integrations/cinder/tests/host
 	@tools/dev/lint-python
 	@tools/dev/deny
-	@tools/dev/check-features
+
+features: ## Generate common/features again, after a change of dependencies
+	@tools/dev/hakari
+
+features-check:
+	@tools/dev/hakari --diff
 
 runner-test:
 	PYTHONPATH=$(CURDIR)/tools/dev/tiers python3 -B -m unittest discover --start-directory tools/dev/tiers/tests
@@ -37,22 +42,14 @@ unit-build: deps-check
 	@$(REFUSE_DURING_TESTS)
 	@tools/dev/unit build
 
-unit: deps build $(if $(BUILT),,unit-build) ## All of the crates' own tests, with the optimized programs
-	LEVEE_PROGRAMS=$(abspath $(BIN)) tools/dev/unit run
-
 deb-check: build ## Build it twice, compare, read with lintian, install, upgrade and purge on an overlay
 	@packaging/debian/check
 
-sim-sites: levee-sim ## Simulate SEEDS pairs of clusters that replicate under faults, from seed FROM on
-	$(SIM) --sites $(CAMPAIGN)
+# `make sim ONLY=NAME` runs sim-NAME.
+sim-cluster sim-sites sim-fencing sim-repair: sim-%: levee-sim
+	$(SIM) $(filter-out --cluster,--$*) $(CAMPAIGN)
 
-sim-fencing: levee-sim ## Simulate SEEDS shared volumes under preemptions and recoveries, from seed FROM on
-	$(SIM) --fencing $(CAMPAIGN)
-
-sim-repair: levee-sim ## Simulate SEEDS clusters whose leader repairs detached volumes, from seed FROM on
-	$(SIM) --repair $(CAMPAIGN)
-
-sim-backups: ## Simulate SEEDS backup repositories under faults, from seed FROM on
+sim-backups:
 	SEEDS=$(SEEDS) FROM=$(FROM) LEVEE_PROGRESS=$(abspath $(TARGET))/campaigns \
 		$(CARGO) test --profile sim -p levee-backup --lib -- --nocapture no_complete_backup_is_lost
 
@@ -64,6 +61,3 @@ sim-profile: ## Record a profile that speeds up all later campaigns of the simul
 
 unit-paths: $(if $(BUILT),,unit-build)
 	@tools/dev/unit paths
-
-e2e-%: build deps
-	tests/e2e/run --only $*

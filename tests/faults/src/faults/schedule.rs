@@ -362,7 +362,7 @@ mod tests {
         assert!(rounds.iter().any(|round| *round != other.next_round()));
     }
 
-    /// What `make faults-short` does in its few rounds.
+    /// What `make e2e ONLY=faults` does in its few rounds.
     #[test]
     fn the_short_runs_have_the_kinds_that_they_are_for() {
         let script = include_str!("../../../e2e/faults/faults-short");
