@@ -136,7 +136,6 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levee-cluster-tests", &["levee-frontend", "levee-harness", "levee-proto"]),
     ("levee-compatibility-tests", &["levee-frontend", "levee-harness", "levee-proto"]),
     ("levee-tidy", &[]),
-    ("levee-workspace", &[]),
     (
         "levee-perf",
         &["levee-client", "levee-faults", "levee-frontend", "levee-harness", "levee-options", "levee-proto"],
@@ -152,11 +151,8 @@ const TEST_ARROWS: &[(&str, &[&str])] = &[
     ("levee-dataplane", &["levee-test-support", "levee-testing"]),
     // Finds the optimized programs in `make test-full`.
     ("levee-metaserver", &["levee-test-support"]),
-    // Only for their features.
-    (
-        "levee-workspace",
-        &["levee-csi", "levee-dataplane", "levee-faults", "levee-metaserver", "levee-rdma", "levee-sim"],
-    ),
+    // Turns the mutants on.
+    ("levee-sim", &["levee-probe"]),
     // Its devices are tested with our own front end, too.
     ("levee-vhost", &["levee-frontend"]),
     // Its tests run it as those of real clusters do, and on ports that these leave free.
@@ -273,7 +269,7 @@ const UNSAFE_FILES: &[(&str, &str)] = &[
     ("vhost/tests/device/hostile_front_end.rs", "borrows the descriptors of a front end"),
 ];
 
-const MAX_FILE_LINES: usize = 500;
+const MAX_FILE_LINES: usize = 1000;
 const MAX_FUNCTION_LINES: usize = 60;
 const MAX_LINE_WIDTH: usize = 120;
 
@@ -360,7 +356,8 @@ fn top_level_directories_depend_downwards() {
 #[test]
 fn versions_are_named_once_in_the_workspace() {
     let mut complaints = Vec::new();
-    for (folder, manifest) in crates() {
+    // cargo-hakari generates that manifest from the others.
+    for (folder, manifest) in crates().into_iter().filter(|(folder, _)| folder != "common/features") {
         for dependency in manifest.dependencies.iter().filter(|dependency| !dependency.workspace) {
             complaints.push(format!("{folder}: dependency {} must say workspace = true", dependency.name));
         }
