@@ -44,12 +44,7 @@ pub async fn run(mut cli: Cli, out: &Output) -> anyhow::Result<()> {
         Command::Replication(command) => replication::run(command, global, out).await,
         Command::Replicator(args) => serve::replicator(args, global, out).await,
         Command::Fleet(args) => fleet::run(args, global, out).await,
-        Command::Cluster(Cluster::Limits(limits)) => {
-            capacity::limits(&cluster::connect(global)?, limits.change().as_ref(), out).await
-        }
-        Command::Cluster(Cluster::Placement(change)) => {
-            placement::placement(&cluster::connect(global)?, change.change().as_ref(), out).await
-        }
+        Command::Cluster(command) => run_cluster(command, &cli, out).await,
         Command::Node(command) => run_node(command, &cli, out).await,
         Command::Meta(crate::cli::Meta::FetchBackup(args)) => crate::commands::meta_backup::fetch(args, out).await,
         Command::Meta(command) => meta::run(command, &cluster::connect(global)?, out).await,
@@ -85,6 +80,14 @@ pub async fn run(mut cli: Cli, out: &Output) -> anyhow::Result<()> {
 fn completion(shell: Shell, out: &Output) -> anyhow::Result<()> {
     let script = levee_options::pages::completion(Cli::command(), shell);
     out.result(&json!({ "shell": shell.to_string(), "script": script }), || script.clone())
+}
+
+async fn run_cluster(command: &Cluster, cli: &Cli, out: &Output) -> anyhow::Result<()> {
+    let meta = cluster::connect(&cli.global)?;
+    match command {
+        Cluster::Limits(limits) => capacity::limits(&meta, limits.change().as_ref(), out).await,
+        Cluster::Placement(change) => placement::placement(&meta, change.change().as_ref(), out).await,
+    }
 }
 
 async fn run_disk(command: &Disk, cli: &Cli, out: &Output) -> anyhow::Result<()> {
