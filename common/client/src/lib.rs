@@ -5,7 +5,6 @@
 
 #![forbid(unsafe_code)]
 
-pub mod aliases;
 mod daemon_http;
 pub mod enrolment;
 pub mod heartbeats;
