@@ -63,6 +63,8 @@ pub fn config(snapshot_every: u64) -> anyhow::Result<Config> {
         election_timeout_max: LEASE_MS,
         // See `election`.
         enable_elect: false,
+        // A former leader would stand at its start without a pre-vote, and depose its successor.
+        enable_leader_restore: Some(false),
         // `Peer` reports a follower that has lost entries; if one gets past that check, the leader must not panic.
         allow_log_reversion: Some(true),
         install_snapshot_timeout: SNAPSHOT_CHUNK_MS,

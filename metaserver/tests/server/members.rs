@@ -122,6 +122,23 @@ async fn a_member_that_alone_has_its_removal_commits_it() {
     voters(&group.client(staying), &[stays]).await;
 }
 
+/// A vote for a higher term would depose the leader that has succeeded it.
+#[tokio::test]
+async fn a_restarted_leader_begins_with_a_pre_vote() {
+    let mut group = Group::start(3, &[]).await;
+    let leader = members(&group.client(0)).await.leader as usize - 1;
+    group.members.iter_mut().for_each(Member::kill);
+    let address = group.members[(leader + 1) % 3].url.replace("http://", "");
+    let listener = tokio::net::TcpListener::bind(address).await.unwrap();
+    let (sender, mut paths) = tokio::sync::mpsc::unbounded_channel();
+    let record = async move |uri: axum::http::Uri| _ = sender.send(uri.path().to_string());
+    tokio::spawn(async { axum::serve(listener, axum::Router::new().fallback(record)).await });
+    group.members[leader].start();
+    while let Some(path) = paths.recv().await.filter(|path| path != "/raft/canvass") {
+        assert_ne!(path, "/raft/vote");
+    }
+}
+
 #[tokio::test]
 async fn a_leader_whose_successor_has_died_leads_again() {
     let mut group = Group::start(3, &[]).await;
