@@ -189,10 +189,11 @@ fn parse_peer(text: &str) -> Result<(u64, String), String> {
     Ok((id, url))
 }
 
-/// The levels that a member may have, for tests of upgrades.
+/// For tests of upgrades: the levels that a member may have, and one that is too old.
 fn parse_level(text: &str) -> Result<u32, String> {
     let level: u32 = text.parse().map_err(|_| "a level is a number")?;
-    if (MIN_LEVEL..=LEVEL).contains(&level) { Ok(level) } else { Err(format!("use {MIN_LEVEL} to {LEVEL}")) }
+    let lowest = MIN_LEVEL - 1;
+    if (lowest..=LEVEL).contains(&level) { Ok(level) } else { Err(format!("use {lowest} to {LEVEL}")) }
 }
 
 /// The URL of a daemon. It has no parts that could steer a request to another resource, and no link-local address,

@@ -5,6 +5,7 @@
 
 use crate::app::App;
 use crate::limits::{QUORUM_LOOK, QUORUM_PATIENCE, QUORUM_REMINDER};
+use openraft::BasicNode;
 use openraft::rt::WatchReceiver;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -58,11 +59,13 @@ pub async fn watch(app: Arc<App>) {
 fn missing(app: &App) -> String {
     let membership = app.raft.metrics().borrow_watched().membership_config.clone();
     let silent = membership.membership().nodes().filter(|(id, _)| !app.directory().is_alive(**id, QUORUM_PATIENCE));
-    let names: Vec<String> = silent.map(|(id, node)| format!("{id} ({})", node.addr)).collect();
-    match names.is_empty() {
+    let describe = |(id, node): (&u64, &BasicNode)| {
+        let unreachable = || format!("{id} ({}) cannot be reached: start it", node.addr);
+        app.directory().trouble_of(*id).unwrap_or_else(unreachable)
+    };
+    let causes: Vec<String> = silent.map(describe).collect();
+    match causes.is_empty() {
         true => "all of them answer, an election is under way".into(),
-        false => {
-            format!("{} cannot be reached; start them, nothing can be changed until a majority is up", names.join(", "))
-        }
+        false => format!("{}; nothing can be changed until a majority is up", causes.join("; ")),
     }
 }

@@ -197,6 +197,14 @@ impl Directory {
         Ok(())
     }
 
+    /// Checks the sender of a response to the leader. One that is too old still gets the log: at the first entry above
+    /// its level, it stops and says why.
+    pub fn check_follower(&self, id: u64, headers: &HeaderMap) -> Result<(), Error> {
+        let is_only_old = |(folder, level)| unsupported(id, level).is_some() && self.stranger(id, folder).is_none();
+        self.check_sender(id, headers)
+            .or_else(|e| if identity(headers).is_some_and(is_only_old) { Ok(()) } else { Err(e) })
+    }
+
     /// What is wrong with a member that has this directory, if something is.
     pub fn stranger(&self, id: u64, folder: Uuid) -> Option<String> {
         let pinned = self.pinned(id)?;

@@ -20,6 +20,8 @@ use openraft::raft::{
 use serde::de::DeserializeOwned;
 use std::time::Duration;
 
+const VOTE_PATH: &str = "/raft/vote";
+
 type Failure = RPCError<Types>;
 
 fn unreachable(why: impl ToString) -> Failure {
@@ -119,7 +121,8 @@ impl Peer {
         let sent = self.request(reqwest::Method::POST, path, ttl).body(body).send().await;
         let response = sent.map_err(|e| self.transport(e))?;
         let status = response.status();
-        let known = self.directory.check_sender(self.target, response.headers());
+        let check = if path == VOTE_PATH { Directory::check_sender } else { Directory::check_follower };
+        let known = check(&self.directory, self.target, response.headers());
         let bytes = whole(response).await.map_err(|e| match e {
             Some(error) => self.transport(error),
             None => unreachable("the answer is too long"),
@@ -251,7 +254,7 @@ impl RaftNetworkV2<Types> for Peer {
 
     async fn vote(&mut self, rpc: VoteRequest<Types>, option: RPCOption) -> Result<VoteResponse<Types>, Failure> {
         let asked = rpc.vote;
-        let answer: VoteResponse<Types> = self.call("/raft/vote", serde_json::to_vec(&rpc), option.hard_ttl()).await?;
+        let answer: VoteResponse<Types> = self.call(VOTE_PATH, serde_json::to_vec(&rpc), option.hard_ttl()).await?;
         self.sensible(check_term(answer.vote.leader_id.term, Some(asked.leader_id.term)))?;
         Ok(answer)
     }

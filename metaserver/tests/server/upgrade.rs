@@ -118,6 +118,12 @@ async fn group_of_the_first_level() -> Group {
     let hello = format!("{}/raft/hello", group.members[1].url);
     patiently("starting", async || group.http.get(&hello).send().await.ok()).await;
     send(&group, 1, "append", append(vote(1, 3, true), Value::Null, entries, Value::Null)).await.unwrap();
+    // More entries than one message of a leader holds.
+    for first in (2..200).step_by(50) {
+        let entries = (first..first + 50).map(|index| json!({ "log_id": log_id(1, 3, index), "payload": "Blank" }));
+        let request = append(vote(1, 3, true), log_id(1, 3, first - 1), entries.collect(), Value::Null);
+        send(&group, 1, "append", request).await.unwrap();
+    }
     group.members[0].start();
     group
 }
@@ -132,6 +138,17 @@ async fn an_old_state_is_raised_before_the_first_request_also_with_a_member_down
     assert_eq!(level(&c).await, MIN_LEVEL, "the third member may run the previous release");
     group.members[2].start();
     level_becomes(&c, LEVEL).await;
+}
+
+#[tokio::test]
+async fn a_member_that_is_too_old_learns_it_from_the_leader() {
+    let mut group = group_of_the_first_level().await;
+    assert_eq!(level(&group.client(1)).await, MIN_LEVEL);
+    group.members[2].change_args("--none", &["--level", "13"]);
+    group.members[2].start();
+    assert_eq!(group.members[2].ended().await.code(), Some(1));
+    let log = group.members[2].log();
+    assert!(log.lines().last().unwrap_or_default().contains("this levee-metad knows 13"), "{log}");
 }
 
 #[tokio::test]
