@@ -13,8 +13,7 @@ impl Sight for View<'_> {
     }
 
     fn is_reached(&self, node: NodeId) -> bool {
-        // A daemon that is refused as too old still serves its guests.
-        self.observed.since_refusal(node, self.now).is_some_and(|age| age < self.observed.down_after())
+        self.runs_outdated(node)
             || self.observed.views_of(node, self.now).iter().any(|(from, link)| link.up && self.is_up(*from))
     }
 

@@ -94,6 +94,11 @@ impl<'a> View<'a> {
         self.observed.node_state(node, self.now) == NodeState::Down
     }
 
+    /// Whether its daemon is refused as too old, but still runs, and so serves its guests.
+    pub fn runs_outdated(&self, node: NodeId) -> bool {
+        self.observed.since_refusal(node, self.now).is_some_and(|age| age < self.observed.down_after())
+    }
+
     /// Whether it was shut down gracefully. An earlier leader may have heard it.
     pub fn is_stopped(&self, node: NodeId) -> bool {
         let key = || ConditionKey { kind: EventKind::Node, subject: self.name(node), word: ConditionWord::Stopped };

@@ -26,7 +26,7 @@ pub fn derive(view: &View<'_>, at_risk: &[(VolumeId, VolumeRedundancy)], all: &m
         found.push(of(&name, ConditionWord::Held, Severity::Error, what).doing(way_out));
     }
     found.extend(view.held_failovers.iter().filter_map(|id| view.state.volume(*id)).map(crashing));
-    let away = view.state.node_ids().filter(|node| view.is_down(*node));
+    let away = view.state.node_ids().filter(|node| view.is_down(*node) && !view.runs_outdated(*node));
     let left = away.flat_map(|node| view.state.attached_volumes(node).map(move |id| (node, id)));
     found.extend(left.filter_map(|(node, id)| abandoned(view, node, id)).take(MAX_CONDITIONS));
     let mut stranded = BTreeSet::new();
@@ -99,7 +99,9 @@ fn add_flaws(view: &View<'_>, id: VolumeId, redundancy: &VolumeRedundancy, found
         let todo = "they are repaired from the others, as soon as these are reachable";
         found.push(of(name, ConditionWord::Degraded, Severity::Warning, what).doing(todo));
     }
-    if redundancy.waiting_chunks > 0 && view.serving(id).is_none() && !has(found, ConditionWord::Waiting) {
+    let may_be_served =
+        view.serving(id).is_some() || volume.attachment.as_ref().is_some_and(|at| view.runs_outdated(at.node));
+    if redundancy.waiting_chunks > 0 && !may_be_served && !has(found, ConditionWord::Waiting) {
         let (counted_now, chunks) =
             (view.observed.census.of(id), counted(redundancy.waiting_chunks.into(), "chunk", "chunks"));
         let what = format!("volume {name} is blocked: too few copies of {chunks} are reachable");

@@ -48,3 +48,15 @@ fn it_keeps_its_disks_and_volumes_while_it_runs() {
     scene.skip(POLICY.after + DOWN);
     assert!(!scene.view().is_reached(OLD) && scene.declares_disks_dead());
 }
+
+#[test]
+fn its_volumes_count_as_offline_only_once_it_has_stopped() {
+    let mut scene = Scene::well();
+    scene.beats.clear();
+    scene.skip(DOWN * 4);
+    (1..=3).for_each(|node| _ = scene.observed.refuse_outdated(Some(NodeId(node)), "n", None, scene.now));
+    let of_volumes = |scene: &Scene| Vec::from_iter(scene.found().into_iter().filter(|it| it.0 == EventKind::Volume));
+    assert_eq!(of_volumes(&scene), []);
+    scene.skip(DOWN * 4);
+    assert!(of_volumes(&scene).contains(&(EventKind::Volume, W::Down, Severity::Error)));
+}
