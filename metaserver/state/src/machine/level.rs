@@ -169,6 +169,9 @@ pub const EXACT_EVENTS: u32 = 14;
 /// From this one on a recovery offers the newest pack of an index whose newest chunk cannot be served.
 pub const NEWEST_PACKS: u32 = 14;
 
+/// The level of every rule that release 0.5.0 adds.
+pub const RELEASE_0_5: u32 = 15;
+
 /// That of logs and snapshots which name none.
 pub const FIRST_LEVEL: u32 = 1;
 
