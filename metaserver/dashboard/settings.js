@@ -5,14 +5,14 @@ function askCopies(volumes) {
   const present = [...new Set(volumes.map((volume) => volume.copies))].sort();
   const most = present.at(-1);
   const choices = COPIES.filter((n) => n >= least).map((n) => [n, n < most ? `${n} (less redundancy)` : n]);
-  const single = volumes.filter((volume) => volume.min_copies === 1);
+  const single = volumes.filter((volume) => volume.min_copies === 1 && volume.copies > 1);
   const salvage = "A volume whose writes need only one copy opens only while all are reachable, and needs a salvage";
   return {
     title: `Set the copies of ${counted(volumes)}`,
     text: [
       `Copies now: ${present.join(" or ")}. They are added or deleted in the background; ` +
         "with fewer, the data survives fewer failures.",
-      least > 1 && `Writes need ${least}. With no more than that, they wait whenever a copy is unreachable.`,
+      least > 2 && `Writes need ${least}. With no more than that, they wait whenever a copy is unreachable.`,
       single.length && el("strong", `${salvage} if one is lost: ${namesOf(single)}.`),
     ],
     fields: [choiceField("copies", "Copies", choices, most)],

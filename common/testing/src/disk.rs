@@ -117,6 +117,12 @@ impl MemDisk {
         copy
     }
 
+    /// Gives it the content of a [fork](MemDisk::fork). Nothing may be using it.
+    pub fn put_back(&self, fork: &MemDisk) {
+        self.crash(CrashStyle::KeepAll);
+        self.0.borrow_mut().pages = fork.0.borrow().pages.clone();
+    }
+
     /// Power fails and comes back: what was not durable goes as `style` says, faults are cleared.
     /// Drop the tasks that used the disk first ([`TestRuntime::abort_all`], [`TestRuntime::kill`]).
     pub fn crash(&self, style: CrashStyle) {

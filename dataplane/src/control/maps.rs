@@ -85,7 +85,7 @@ mod tests {
 
     fn chunk(index: u32) -> ChunkInfo {
         let (chunk, config) = (ChunkId(index.into()), ConfigNo::FIRST);
-        ChunkInfo { index, chunk, config, replicas: vec![], pack: None, retired: vec![] }
+        ChunkInfo { index, chunk, config, replicas: vec![], pack: None, retired: vec![], quorum: None }
     }
 
     #[tokio::test]

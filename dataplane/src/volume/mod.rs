@@ -381,7 +381,7 @@ fn front_end(front_end: FrontEnd) -> FrontEndReport {
 
 /// What a volume that is served waits for: human-readable.
 fn what_waits(gateway: &GatewayReport) -> Option<String> {
-    let chunks = gateway.waiting_chunks();
+    let chunks = gateway.health.waiting_chunks();
     let copies = (chunks > 0).then(|| {
         let nodes = unreached(gateway);
         format!("{chunks} chunks wait for copies that cannot be reached{nodes}")

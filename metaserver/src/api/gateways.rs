@@ -213,8 +213,8 @@ struct Row<'a>(&'a ChunkInfo);
 
 impl Serialize for Row<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let ChunkInfo { index, chunk, config, replicas, pack, retired } = self.0;
-        if pack.is_some() || !retired.is_empty() {
+        let ChunkInfo { index, chunk, config, replicas, pack, retired, quorum } = self.0;
+        if pack.is_some() || !retired.is_empty() || quorum.is_some() {
             return self.0.serialize(serializer);
         }
         (index, chunk, config, Places(replicas)).serialize(serializer)

@@ -173,7 +173,7 @@ async fn an_unused_volume_is_repaired_and_let_go() {
     let opened = c.open("v", &repair, incarnation).await.unwrap();
     let moved = |remove: Vec<ReplicaId>, config, add| ChangeReplicas {
         epoch: opened.epoch,
-        changes: vec![ReplicaChange { index: 0, config, remove, add }],
+        changes: vec![ReplicaChange { index: 0, config, remove, add, quorum: None }],
     };
     let wider: ChangedReplicas = c.post("/v1/volumes/v/replicas", &moved(vec![], chunk.config, 1)).await.unwrap();
     assert_eq!((wider.chunks[0].replicas.len(), wider.refused), (3, None));

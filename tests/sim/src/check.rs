@@ -220,7 +220,7 @@ fn has_unreported_loss(world: &World, chunk: ChunkId, place: &ReplicaPlace) -> b
     shard_of(world, chunk, place).is_ok_and(|shard| shard.replica(chunk).is_some_and(|it| it.has_unreported_loss))
 }
 
-fn shard_of(world: &World, chunk: ChunkId, place: &ReplicaPlace) -> Result<SimShard, String> {
+pub(crate) fn shard_of(world: &World, chunk: ChunkId, place: &ReplicaPlace) -> Result<SimShard, String> {
     let node = world.nodes().into_iter().find(|n| n.id == place.node).ok_or("no such node")?;
     let process = node.process.borrow().clone().ok_or("its node is down")?;
     let number = (chunk.0 % u64::from(world.setup().shards)) as u16;

@@ -139,7 +139,7 @@ impl Process {
         writers.open(epoch, opened.writer);
         let gateway = Gateway::open(self.rt.clone(), links, self.node, opened, options);
         self.leaving.borrow().tell(volume, &gateway);
-        if let Some(gateway) = world.setup().has_leader.then(|| gateway.clone()) {
+        if let Some(gateway) = world.setup().has_quorums.then(|| gateway.clone()) {
             self.rt.spawn(async move { drop(gateway.ready().await) });
         }
         let standby = self.standby.borrow_mut().remove(&volume);

@@ -4,7 +4,7 @@
 //! What a disk lied about in the past is the same as what it holds otherwise now, so all of it is done to data at rest.
 //! Bounds, each a known limit of the protocol (`docs/internals/protocol.md`):
 //! - one node of a run is struck, as often as one likes, and only where every volume has two copies of every write;
-//! - not the last batches of a log: without them it looks as after a crash, and nobody can tell;
+//! - the last batches of a log only under a running gateway (`lost_writes.rs`): a takeover cannot tell it from a crash;
 //! - not the batch that a replica was made with, as a whole: that it was ever there would be forgotten;
 //! - roots and checkpoints only become unreadable, and readable again if a shard cannot be opened without them.
 
@@ -53,6 +53,19 @@ pub fn find_block(disk: &SimDisk, data: &[u8], anywhere: bool) -> Option<u64> {
     let found: Vec<_> = blocks.filter(|(pos, _)| disk.disk.peek(*pos, BLOCK_SIZE) == data).collect();
     let [(pos, part)] = found[..] else { return None };
     (anywhere || is_fair(part, true)).then_some(pos)
+}
+
+/// The last batch of a log rots, and then looks torn.
+pub fn rot_last_batch(world: &World, disk: &SimDisk) {
+    let mut tail = parts(disk);
+    tail.retain(|part| part.tail && matches!(part.kind, Kind::BatchHeader | Kind::BatchData));
+    let last: Vec<&Part> = tail.iter().filter(|part| tail.iter().all(|next| next.batch != part.batch + 1)).collect();
+    if let Some(part) = last.get(world.below(last.len().max(1) as u64) as usize) {
+        reached!("disk: last batch rotted");
+        disk.tainted.set(true);
+        disk.disk.flip_bit(part.pos + 40, 1);
+        world.log(|| format!("rotted: {part:?}"));
+    }
 }
 
 fn parts(disk: &SimDisk) -> Vec<Part> {

@@ -5,6 +5,7 @@
 
 use crate::check;
 use crate::damage;
+use crate::guest::Guest;
 use crate::meta::META;
 use crate::moves;
 use crate::process::SimDisk;
@@ -287,7 +288,7 @@ pub fn attach(world: &World, name: &str) {
 }
 
 /// Has a volume served by another node that is up.
-fn attach_elsewhere(world: &World, name: &str, than: NodeId) {
+pub fn attach_elsewhere(world: &World, name: &str, than: NodeId) {
     let alive = world.alive();
     let nodes: Vec<_> = alive.iter().filter(|n| **n != than).collect();
     if nodes.is_empty() {
@@ -456,7 +457,8 @@ pub fn stop_all(world: &World) {
         }
         world.start(&node);
         // Where a node is gone, the others are needed; and without `min_copies` nodes, nothing new can be written.
-        let needed = world.setup().volumes.iter().map(|v| usize::from(v.min_copies)).max().unwrap_or(0);
+        let min_copies = |guest: &Guest| Some(usize::from(world.meta().state().volume(guest.volume())?.min_copies));
+        let needed = world.guests().iter().filter_map(min_copies).max().unwrap_or(0);
         let few = world.nodes().iter().any(|n| n.lost.get()) || check::nodes_in_service(world) < needed;
         let revive = world.setup().revive || few;
         if revive && !node.lost.get() {

@@ -16,7 +16,7 @@ use levee_core::gateway::Failure;
 use levee_core::ports::Runtime;
 use levee_core::reached;
 use levee_core::sync::{Event, Listener, Sender, oneshot, timeout};
-use levee_proto::{Epoch, Version, VolumeId};
+use levee_proto::{BLOCK_SIZE, Epoch, Version, VolumeId};
 use levee_testing::{Begun, Registers, SECTOR, TestRng, ZERO, fill, stamp_of};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -318,6 +318,9 @@ impl Guest {
             Kind::Read => match read().await {
                 Ok(pieces) => {
                     self.check_read(device, op, begun, &pieces.concat());
+                    if (start / BLOCK_SIZE as u64 + self.answered()).is_multiple_of(4) {
+                        self.compare_copies(device, start).await;
+                    }
                     return true;
                 }
                 Err(stopped) => Err(stopped),
@@ -384,6 +387,17 @@ impl Guest {
         }
     }
 
+    /// Reads a block through every copy that would be allowed to serve it.
+    async fn compare_copies(&self, device: &Device, offset: u64) {
+        let copies = device.gateway.read_each_copy(offset).await;
+        if let Some([(one, _), (other, _)]) = copies.array_windows().find(|[a, b]| a.1 != b.1) {
+            let (name, epoch) = (&self.0.name, device.epoch);
+            self.0
+                .world
+                .fail("copies", &format!("{name}: disks {one} and {other} differ at {offset:#x}, epoch {epoch}"));
+        }
+    }
+
     /// Reads everything that was ever written.
     pub async fn read_all(&self) {
         let Some(device) = self.device() else { return self.0.world.fail("stuck", "the volume is not served") };
@@ -397,6 +411,9 @@ impl Guest {
             let op = Op { kind: Kind::Read, range: first * size..(last + 1) * size, stamp: ZERO };
             let begun = self.0.registers.borrow_mut().begin(device.epoch.0.into());
             self.make(&device, &op, begun).await;
+            for block in op.range.start / BLOCK_SIZE as u64..op.range.end.div_ceil(BLOCK_SIZE as u64) {
+                self.compare_copies(&device, block * BLOCK_SIZE as u64).await;
+            }
         }
     }
 }

@@ -11,7 +11,7 @@ use levee_core::ports::Runtime;
 use levee_core::reached;
 use levee_core::sync::timeout;
 use levee_meta_state::{BeginSnapshots, DeleteSnapshot, DeleteVolume, Detach, ExpireRelocations};
-use levee_proto::api::{CreateClones, CreateSnapshots, Family, ReplicaPlace, SnapshotName, SnapshotState};
+use levee_proto::api::{CreateClones, CreateSnapshots, Family, ReplicaPlace, SnapshotName, SnapshotState, is_pair};
 use levee_proto::{BLOCK_SIZE, NodeId};
 use std::rc::Rc;
 use std::time::Duration;
@@ -209,7 +209,11 @@ impl Load {
         let end = rt.now() + time;
         outage.begin(world, time).await;
         let (is_meta, left) = (matches!(outage, Outage::Meta), self.copies_left(outage));
-        let (needed, confirms) = (usize::from(world.setup().volumes[0].min_copies), world.setup().confirms_reads);
+        let (volume, confirms) = (world.setup().volumes[0], world.setup().confirms_reads);
+        // A full disk is waited for.
+        let can_be_alone =
+            world.setup().has_quorums && is_pair(volume.copies) && !matches!(outage, Outage::FullDisks(_));
+        let needed = if can_be_alone { 1 } else { usize::from(volume.min_copies) };
         let gateway = self.guest.device().ok_or("it is not served")?.gateway.clone();
         // The chunk of a pack waits for the outcome of a commit that was under way, but no other may begin.
         rt.sleep(if is_meta { COMMIT_DELAY } else { Duration::ZERO }).await;

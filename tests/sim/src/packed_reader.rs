@@ -130,6 +130,7 @@ fn reader_of(parent: ParentInfo) -> OpenedVolume {
         salvage: None,
         confirm_reads: false,
         serial: None,
+        baseline: None,
     }
 }
 

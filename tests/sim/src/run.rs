@@ -91,6 +91,7 @@ async fn story(world: &World) {
     world.log(|| format!("{:?}", world.setup()));
     storage::start(world);
     world.rt().spawn(outages::expire_relocations(world.clone()));
+    world.rt().spawn(crate::lost_writes::keep_recording(world.clone()));
     let nodes = world.nodes();
     nodes.iter().for_each(|n| world.start(n));
     world.guests().iter().for_each(|guest| faults::attach(world, guest.name()));

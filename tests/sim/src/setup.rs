@@ -4,7 +4,7 @@
 //! gets far enough into any one of them.
 
 use levee_proto::NodeId;
-use levee_proto::api::{DiskClass, PackCode, Software};
+use levee_proto::api::{DiskClass, PackCode, Software, is_pair};
 use levee_testing::TestRng;
 use std::time::Duration;
 use uuid::Uuid;
@@ -92,6 +92,10 @@ pub enum Trial {
     Pauses,
     FullDisks,
     Outages,
+    /// A disk loses its last batch, or is put back to an earlier state, while a gateway runs.
+    LostWrites,
+    /// Most disks of a chunk are put back while none does.
+    OldDisks,
 }
 
 const ALL: [Fault; 21] = [
@@ -171,6 +175,8 @@ pub struct Setup {
     pub cold: Option<PackCode>,
     /// Gateways confirm their reads, as for an iSCSI target.
     pub confirms_reads: bool,
+    /// All daemons are new enough for write quorums and baselines.
+    pub has_quorums: bool,
     /// The shipping leader runs: see [`crate::repair`].
     pub has_leader: bool,
     pub domains: Domains,
@@ -213,31 +219,20 @@ impl Setup {
     /// Equal seeds give equal setups.
     pub fn of(seed: u64) -> Setup {
         let rng = &mut TestRng::new(seed ^ 0x5e7u64.rotate_left(32));
-        let nodes = rng.between(3, 6) as u32;
+        let is_two_hosts = TestRng::new(seed ^ 0x2_4057).one_in(12);
+        let nodes = (rng.between(3, 6) as u32).min(if is_two_hosts { 2 } else { u32::MAX });
         let cores = rng.between(1, 2) as u16;
-        let volumes: Vec<_> = (0..1 + u64::from(rng.one_in(3))).map(|_| some_volume(rng, nodes)).collect();
+        let mut volumes: Vec<_> = (0..1 + u64::from(rng.one_in(3))).map(|_| some_volume(rng, nodes)).collect();
+        let has_quorums = is_two_hosts || !TestRng::new(seed ^ 0x9_0a0b).one_in(4);
+        if is_two_hosts || (has_quorums && TestRng::new(seed ^ 0x2_c091).one_in(12)) {
+            volumes.iter_mut().for_each(|volume| (volume.copies, volume.min_copies) = (2, 2));
+        }
+        let is_redundant = volumes.iter().all(|v| v.min_copies >= 2 && !(has_quorums && is_pair(v.copies)));
         let (rounds, pause) = (rng.between(4, 16), rng.spread(20, 3000));
         let (requests, depth) = (rng.spread(60, 400), volumes.iter().map(|v| v.depth).sum::<u64>());
         let think = (rounds * pause / 2 + 300) * 1000 * depth / requests;
         let nearly_full = rng.one_in(12);
-        let mut faults = some_faults(rng);
-        if volumes.iter().any(|v| v.min_copies < 2) {
-            // One copy may be all there is of a write.
-            faults.retain(|(fault, _)| !matches!(fault, Fault::Corruption | Fault::LoseNode));
-        }
-        if faults.iter().any(|(fault, _)| *fault == Fault::Corruption) {
-            faults.retain(|(fault, _)| !matches!(fault, Fault::Evacuate | Fault::LoseNode));
-        }
-        some_bad_sectors(seed, &volumes, &mut faults);
-        faults.extend(late_faults(seed));
-        some_crash_loops(seed, nearly_full, &mut faults);
-        some_storage_changes(seed, nearly_full, &mut faults);
-        for (fault, _) in faults.iter_mut().filter(|(fault, _)| *fault == Fault::Restart && seed % 16 == 15) {
-            *fault = Fault::RestartAfterFence;
-        }
-        if faults.is_empty() {
-            faults.push((Fault::Kill, 1));
-        }
+        let mut faults = compatible_faults(seed, rng, is_redundant, nearly_full);
         let cold = some_code(seed, nodes, nearly_full, &mut faults);
         let is_slow = faults.iter().any(|(fault, _)| *fault == Fault::SlowDisk);
         // A disk that takes seconds is not asked three times for each write, too.
@@ -267,6 +262,7 @@ impl Setup {
             slow: if is_slow { some_slow_disks(seed, nodes) } else { None },
             index_memory,
             cold,
+            has_quorums,
             has_leader: false,
             domains: Domains::None,
         }
@@ -284,8 +280,30 @@ impl Setup {
 
     /// What daemons report of themselves.
     pub fn software(&self) -> Option<Software> {
-        (self.has(Fault::Storage) || self.cold.is_some()).then(Software::current)
+        (self.has(Fault::Storage) || self.cold.is_some() || self.has_quorums).then(Software::current)
     }
+}
+
+/// `is_redundant`: every acknowledged write is on two nodes.
+fn compatible_faults(seed: u64, rng: &mut TestRng, is_redundant: bool, nearly_full: bool) -> Vec<(Fault, u64)> {
+    let mut faults = some_faults(rng);
+    if !is_redundant {
+        faults.retain(|(fault, _)| !matches!(fault, Fault::Corruption | Fault::LoseNode));
+    }
+    if faults.iter().any(|(fault, _)| *fault == Fault::Corruption) {
+        faults.retain(|(fault, _)| !matches!(fault, Fault::Evacuate | Fault::LoseNode));
+    }
+    some_bad_sectors(seed, is_redundant, &mut faults);
+    faults.extend(late_faults(seed));
+    some_crash_loops(seed, nearly_full, &mut faults);
+    some_storage_changes(seed, nearly_full, &mut faults);
+    for (fault, _) in faults.iter_mut().filter(|(fault, _)| *fault == Fault::Restart && seed % 16 == 15) {
+        *fault = Fault::RestartAfterFence;
+    }
+    if faults.is_empty() {
+        faults.push((Fault::Kill, 1));
+    }
+    faults
 }
 
 fn some_volume(rng: &mut TestRng, nodes: u32) -> VolumeSetup {
@@ -318,13 +336,15 @@ fn some_window(seed: u64) -> u64 {
     if rng.one_in(2) { rng.spread(8 << 10, 256 << 10) } else { 8 << 20 }
 }
 
-/// In three of ten runs. Drawn apart.
+/// In four of ten runs. Drawn apart.
 fn some_trial(seed: u64) -> Option<Trial> {
     match TestRng::new(seed ^ 0x7a1a_1500).index(30) {
         0 => Some(Trial::Saturation),
         1 => Some(Trial::Pauses),
         2 => Some(Trial::FullDisks),
         3..9 => Some(Trial::Outages),
+        9..11 => Some(Trial::LostWrites),
+        11 => Some(Trial::OldDisks),
         _ => None,
     }
 }
@@ -353,9 +373,9 @@ fn some_faults(rng: &mut TestRng) -> Vec<(Fault, u64)> {
 
 /// In a third of the runs, where another copy has every write. Drawn apart, and often: a single bad sector is soon
 /// healed.
-fn some_bad_sectors(seed: u64, volumes: &[VolumeSetup], faults: &mut Vec<(Fault, u64)>) {
+fn some_bad_sectors(seed: u64, is_redundant: bool, faults: &mut Vec<(Fault, u64)>) {
     let rng = &mut TestRng::new(seed ^ 0xbad_5ec7);
-    if rng.one_in(3) && volumes.iter().all(|v| v.min_copies >= 2) {
+    if rng.one_in(3) && is_redundant {
         // The good copy may be on the node that is lost.
         faults.retain(|(fault, _)| *fault != Fault::LoseNode);
         let others: u64 = faults.iter().map(|(_, weight)| weight).sum();

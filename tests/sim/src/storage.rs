@@ -34,10 +34,11 @@ pub async fn strike(world: &World, unsettle: fn(&World)) {
     for _ in 0..1 + world.below(3) {
         let Some(guest) = world.some_guest() else { return };
         let Some(min_copies) = world.meta().state().volume(guest.volume()).map(|v| v.min_copies) else { return };
-        let (least, most) = copies_range(world.setup(), min_copies);
+        let new_min_copies = some_min_copies(world, min_copies);
+        let (least, most) = copies_range(world.setup(), new_min_copies.unwrap_or(min_copies));
         let copies = (least <= most && !world.one_in(4)).then(|| (least + world.below(most - least + 1)) as u8);
         let class = [ClassChoice::Any, ClassChoice::Ssd, ClassChoice::Hdd].get(world.below(4) as usize).copied();
-        set(world, guest.name(), UpdateVolume { class, copies, ..UpdateVolume::default() });
+        set(world, guest.name(), UpdateVolume { class, copies, min_copies: new_min_copies, ..UpdateVolume::default() });
         world.rt().sleep(world.some_time(600)).await;
         if world.one_in(2) {
             unsettle(world);
@@ -45,14 +46,28 @@ pub async fn strike(world: &World, unsettle: fn(&World)) {
     }
 }
 
+/// It is lowered only where a single copy is never lost, and the meta servers forget nothing.
+fn some_min_copies(world: &World, before: u8) -> Option<u8> {
+    let setup = world.setup();
+    let least = if may_lose_a_copy(setup) || setup.has(Fault::OldMeta) { before } else { 1 };
+    let wanted = 1 + world.below(3) as u8;
+    (setup.has_quorums && !setup.has(Fault::LoseNode) && wanted >= least && world.one_in(2)).then_some(wanted)
+}
+
+fn may_lose_a_copy(setup: &Setup) -> bool {
+    [Fault::Corruption, Fault::BadSectors, Fault::LoseNode].into_iter().any(|fault| setup.has(fault))
+}
+
 /// A node may be lost only while each volume has a copy to spare, and a node to replace it on.
 fn copies_range(setup: &Setup, min_copies: u8) -> (u64, u64) {
     let spare = u64::from(setup.has(Fault::LoseNode));
-    (u64::from(min_copies) + spare, (u64::from(setup.nodes) - spare).min(MAX_COPIES.into()))
+    // Two copies go on with one.
+    let fewest = if setup.has_quorums && may_lose_a_copy(setup) { 3 } else { 1 };
+    ((u64::from(min_copies) + spare).max(fewest), (u64::from(setup.nodes) - spare).min(MAX_COPIES.into()))
 }
 
 fn set(world: &World, name: &str, request: UpdateVolume) {
-    let settings = request.storage();
+    let settings = format!("{} {:?}", request.storage(), request.min_copies);
     match world.meta().apply(&OnVolume { name: name.into(), request }) {
         Ok(_) => world.log(|| format!("{name} is set to {settings}")),
         Err(problem) => world.log(|| format!("{name} is not set to {settings}: {}", problem.detail)),

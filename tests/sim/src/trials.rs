@@ -49,6 +49,8 @@ pub async fn run(world: &World, trial: Trial) {
             Trial::Pauses => load.pause_regularly().await?,
             Trial::FullDisks => load.fill_with_snapshots().await?,
             Trial::Outages => load.stand_by().await?,
+            Trial::LostWrites => load.lose_writes().await?,
+            Trial::OldDisks => load.put_disks_back().await?,
         }
         load.check_and_discard().await
     };
@@ -67,7 +69,7 @@ impl Load {
     }
 
     /// Some node other than the gateway's.
-    fn other_node(&self) -> Rc<Node> {
+    pub fn other_node(&self) -> Rc<Node> {
         let own = self.guest.device().map(|device| device.process.node);
         std::iter::repeat_with(|| self.world.some_node()).find(|node| Some(node.id) != own).expect("it is endless")
     }

@@ -117,6 +117,7 @@ impl World {
             world.add_node(NodeId(n)).await;
         }
         crate::packs::enable(&world);
+        crate::lost_writes::enable(&world);
         for n in 0..world.setup().volumes.len() {
             world.add_volume(n);
         }

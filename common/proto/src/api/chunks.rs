@@ -19,6 +19,45 @@ pub struct ChunkInfo {
     /// Former copies and fragments that are kept until the gateway names them in `remove`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub retired: Vec<RetiredReplica>,
+    /// Absent: any `min_copies`, as when the volume was opened.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quorum: Option<WriteQuorum>,
+}
+
+/// The copies of a chunk that must have a write before it is acknowledged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum WriteQuorum {
+    /// Copies on this many nodes.
+    Any(u8),
+    /// The copy on this disk. All others are recorded as behind.
+    Only(DiskId),
+}
+
+impl WriteQuorum {
+    /// Whether these copies are enough. Two on one node fail together, and count as one.
+    #[inline]
+    pub fn is_met_by(self, mut places: impl Iterator<Item = ReplicaPlace> + Clone) -> bool {
+        match self {
+            WriteQuorum::Any(nodes) => count_nodes(places) >= usize::from(nodes),
+            WriteQuorum::Only(disk) => places.any(|place| place.disk == disk),
+        }
+    }
+
+    /// The fewest copies that can meet it.
+    pub fn size(self) -> u8 {
+        match self {
+            WriteQuorum::Any(nodes) => nodes,
+            WriteQuorum::Only(_) => 1,
+        }
+    }
+}
+
+/// On how many nodes these few copies are.
+#[inline]
+pub fn count_nodes(places: impl Iterator<Item = ReplicaPlace> + Clone) -> usize {
+    let is_first = |(at, place): &(usize, ReplicaPlace)| places.clone().take(*at).all(|it| it.node != place.node);
+    places.clone().enumerate().filter(is_first).count()
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -63,6 +102,10 @@ pub struct ReplicaChange {
     pub remove: Vec<ReplicaId>,
     /// How many new members the meta server is to place. The result has `copies` or one more.
     pub add: u8,
+    /// The new write quorum, in a change that neither adds nor removes. Members that meet it hold every acknowledged
+    /// write.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quorum: Option<WriteQuorum>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -2,7 +2,7 @@
 
 use super::scrub::{ChunkRange, MAX_DAMAGED_RANGES};
 use super::versions::ByteRange;
-use crate::ids::{DiskId, Epoch, Version, VolumeId};
+use crate::ids::{DiskId, Epoch, ReplicaId, Version, VolumeId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use utoipa::ToSchema;
@@ -13,6 +13,8 @@ pub const MAX_FINDINGS: usize = 128;
 pub const MAX_DISKS_BEHIND: usize = 256;
 /// The most ranges of lost data in one report.
 pub const MAX_LOST_RANGES: usize = 32;
+/// The most writes in [`Baseline::writes`].
+pub const MAX_BASELINE_WRITES: usize = 32;
 
 /// What a gateway knows about its volume's copies.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -31,6 +33,29 @@ pub struct Findings {
     /// Chunks of ancestors in which a read has recently failed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ancestors: Vec<AncestorChunk>,
+    /// Present if all copies are complete.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub baseline: Option<Box<Baseline>>,
+}
+
+/// What all copies of a volume held at a moment when they were complete. A copy that holds less has gone back in time.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Baseline {
+    /// All had adopted this epoch.
+    pub epoch: Epoch,
+    /// Copies with larger ids were made later.
+    pub last_replica: ReplicaId,
+    /// Some of the latest writes of that epoch, at least one for each disk if there is room.
+    pub writes: Vec<HeldWrite>,
+}
+
+/// A write that all copies of a chunk have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct HeldWrite {
+    /// Position of the chunk in the volume.
+    pub index: u32,
+    /// The counter of its seq.
+    pub counter: u64,
 }
 
 impl Findings {
@@ -39,6 +64,7 @@ impl Findings {
         behind.len() <= MAX_DISKS_BEHIND
             && damaged.len().max(self.ancestors.len()) <= MAX_DAMAGED_RANGES
             && lost.len() <= MAX_LOST_RANGES
+            && self.baseline.as_ref().is_none_or(|baseline| baseline.writes.len() <= MAX_BASELINE_WRITES)
     }
 }
 
@@ -49,7 +75,8 @@ pub struct Flaws {
     /// Chunks with too few good copies or fragments.
     pub degraded_chunks: u32,
     /// Of these: chunks that could not be taken over. The map does not show it if a member is unfilled.
-    pub waiting_chunks: u32,
+    #[serde(rename = "waiting_chunks")]
+    pub undecided_chunks: u32,
     /// Disks with an incomplete copy, and unreachable ones that a repair waits for.
     pub behind: BTreeSet<DiskId>,
     /// A gateway has work left that waits for no disk.

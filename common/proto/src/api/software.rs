@@ -27,6 +27,8 @@ pub const FEATURE_PRIVATE_SOCKETS: &str = "private-sockets";
 pub const FEATURE_FINDINGS: &str = "findings";
 /// Daemons show guests the serial number that the meta servers name.
 pub const FEATURE_SERIALS: &str = "serials";
+/// Gateways follow the write quorum of each chunk, and distrust copies that are older than their volume's baseline.
+pub const FEATURE_WRITE_QUORUMS: &str = "write-quorums";
 /// The features of this build. New ones are appended.
 pub const FEATURES: &[&str] = &[
     FEATURE_LINK_2,
@@ -38,6 +40,7 @@ pub const FEATURES: &[&str] = &[
     FEATURE_FINDINGS,
     FEATURE_DISK_3,
     FEATURE_SERIALS,
+    FEATURE_WRITE_QUORUMS,
 ];
 /// The features of release 0.4.0, the oldest whose storage daemons can join.
 const REQUIRED_FEATURES: &[&str] = FEATURES.split_at(9).0;

@@ -9,6 +9,25 @@ use utoipa::ToSchema;
 /// The most copies that a volume can have.
 pub const MAX_COPIES: u8 = 5;
 
+/// The `min_copies` of a volume with so many copies, unless another is requested.
+pub fn default_min_copies(copies: u8) -> u8 {
+    copies.min(2)
+}
+
+/// The `min_copies` of a volume that gets `copies` in place of the copies and `min_copies` in `before`. A single copy
+/// has left no choice, so its `min_copies` is not inherited.
+pub fn inherited_min_copies(before: (u8, u8), copies: u8) -> u8 {
+    match before {
+        (1, _) => default_min_copies(copies),
+        (_, min_copies) => min_copies.min(copies),
+    }
+}
+
+/// Whether a volume with so many copies goes on with one of them, once the other is recorded as behind.
+pub fn is_pair(copies: u8) -> bool {
+    copies == 2
+}
+
 /// The disks that a volume may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]

@@ -334,6 +334,9 @@ pub struct VolumeVersions {
     /// The copies that each chunk should have. Absent: as when the volume was opened.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copies: Option<u8>,
+    /// The write quorum that each chunk should have. Absent: the meta servers record neither quorums nor baselines.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub min_copies: Option<u8>,
     /// Present while its class or copies change: the nodes that have a zone or rack, for choosing surplus copies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domains: Option<Vec<super::NodeDomains>>,

@@ -47,7 +47,7 @@ fn default_copies() -> u8 {
     3
 }
 fn default_min_copies() -> u8 {
-    2
+    super::default_min_copies(default_copies())
 }
 
 /// Changes a volume or a snapshot.
@@ -68,6 +68,9 @@ pub struct UpdateVolume {
     /// Copies of every block, from the volume's `min_copies` to 5. They are added or removed in the background.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copies: Option<u8>,
+    /// Copies that must be durable before a write is acknowledged. Without it, a volume that had a single copy gets 2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub min_copies: Option<u8>,
     /// What guests identify the disk by. The volume must be detached, and have no initiators.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity: Option<Box<super::DiskIdentity>>,
@@ -344,6 +347,9 @@ pub struct OpenedVolume {
     /// The serial number that guests see.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub serial: Option<String>,
+    /// The last recorded state in which all copies were complete.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub baseline: Option<Box<super::Baseline>>,
 }
 
 /// What a gateway has to encrypt and decrypt.

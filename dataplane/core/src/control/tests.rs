@@ -59,6 +59,7 @@ fn opened(volume: u64, epoch: u32) -> OpenedVolume {
         salvage: None,
         confirm_reads: false,
         serial: None,
+        baseline: None,
         read_only: false,
     }
 }

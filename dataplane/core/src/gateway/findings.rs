@@ -3,21 +3,23 @@
 use super::chunk::{Chunk, DiskMark, Mark, Positions, Stage, Swap};
 use super::cluster::Cluster;
 use super::peers::Peers;
-use super::volume::Volume;
+use super::volume::{Health, Volume};
 use crate::ports::Runtime;
 use levee_proto::api::{ByteRange, ChunkRange, Findings, Flaws, MAX_DISKS_BEHIND, MAX_LOST_RANGES};
 use levee_proto::{BLOCK_SIZE, BLOCKS_PER_CHUNK, DiskId, Version};
 
-/// `is_new`: the chunks to leave out, because they are empty and being created.
+/// `is_new`: the chunks to leave out, because they are empty and being created. `health` has left them out too.
 pub fn findings<R: Runtime, C: Cluster>(
     volume: &Volume<R>,
     peers: &Peers<R, C>,
+    health: &Health,
     is_new: impl Fn(&Chunk) -> bool,
 ) -> Findings {
     let (mut flaws, is_fenced) = (Flaws::default(), |disk| peers.fenced(disk).is_some());
     let damaged = volume.marked(Mark::Damaged);
-    flaws.is_unfinished = !volume.is_ready.get() || volume.count(Mark::Replaced) > 0;
+    flaws.is_unfinished = !volume.is_ready.get() || volume.count(Mark::Replaced) + volume.count(Mark::QuorumDue) > 0;
     if volume.is_ready.get() {
+        (flaws.degraded_chunks, flaws.undecided_chunks) = (health.degraded_chunks(), health.undecided);
         add_absent(volume, is_fenced, &is_new, &mut flaws);
         damaged.iter().filter(|chunk| !is_new(chunk)).for_each(|chunk| add_damage(chunk, &mut flaws));
     }
@@ -42,19 +44,18 @@ pub fn findings<R: Runtime, C: Cluster>(
         scrub_next: volume.counters.scrub_next.get(),
         scrub_passes: volume.counters.scrub_passes.get(),
         ancestors: volume.suspects.ancestors(volume.rt.now()),
+        baseline: peers.baseline().map(Box::new),
     }
 }
 
-/// Adds the chunks that lack copies, and the disks that they wait for.
+/// Adds the disks that chunks wait for.
 fn add_absent<R: Runtime>(
     volume: &Volume<R>,
     is_fenced: impl Fn(DiskId) -> bool,
     is_new: impl Fn(&Chunk) -> bool,
     flaws: &mut Flaws,
 ) {
-    let (health, census) = (volume.health_with(&is_new), volume.census());
-    flaws.degraded_chunks = health.short + health.waiting - health.new;
-    flaws.waiting_chunks = census.marked(Mark::InDoubt).len();
+    let census = volume.census();
     let has_any = |disk, mark| volume.chunks.at(census.on(disk, mark).iter()).any(|chunk| !is_new(&chunk));
     // A chunk in doubt waits only for the members that have not responded.
     let is_awaited = |disk| !is_fenced(disk) && has_any(disk, DiskMark::InDoubt);
@@ -63,7 +64,7 @@ fn add_absent<R: Runtime>(
     let awaited = census.disks().filter(|disk| !is_fenced(*disk)).map(|disk| census.on(disk, DiskMark::InDoubt));
     let mut waiting = Positions::default();
     awaited.for_each(|chunks| waiting.add_all(chunks));
-    flaws.is_unfinished |= waiting.len() < flaws.waiting_chunks;
+    flaws.is_unfinished |= waiting.len() < flaws.undecided_chunks;
 }
 
 fn add_damage(chunk: &Chunk, flaws: &mut Flaws) {
@@ -81,10 +82,12 @@ fn add_damage(chunk: &Chunk, flaws: &mut Flaws) {
 /// Whether a request is under way whose outcome the findings would not include.
 pub fn is_busy<R: Runtime>(volume: &Volume<R>, is_new: impl Fn(&Chunk) -> bool) -> bool {
     let frozen = Version(volume.versions.head().0.saturating_sub(1));
+    volume.update_census();
     volume.chunks.borrow().iter().flatten().any(|chunk| {
         let is_replaced = chunk.swap() != Swap::None || chunk.pack.as_ref().is_some_and(|it| it.is_moving.get());
+        let is_changing = chunk.is_changing() || chunk.has_mark(Mark::QuorumDue);
         // Clones can read only sealed replicas.
-        is_replaced || is_new(chunk) || chunk.is_changing() || !chunk.is_settled() || !chunk.to_seal(frozen).is_empty()
+        is_replaced || is_new(chunk) || is_changing || !chunk.is_settled() || !chunk.to_seal(frozen).is_empty()
     })
 }
 

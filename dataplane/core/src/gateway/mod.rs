@@ -2,12 +2,12 @@
 //!
 //! Lives on one executor and belongs to one epoch, which belongs to one process incarnation. It
 //! orders the writes of each chunk, sends each to all copies at once, answers the guest when
-//! `min_copies` have it durably, and reads from copies that are known to hold every acknowledged
+//! the chunk's write quorum has it durably, and reads from copies that are known to hold every acknowledged
 //! write. Rules and reasons: `docs/internals/protocol.md`.
 //!
 //! Invariants:
-//! - A chunk is served only after `min_copies` members have durably adopted this epoch.
-//! - A chunk's state is decided once per epoch: no member is asked to adopt before `min_copies` members hold it
+//! - A chunk is served only after a write quorum of members has durably adopted this epoch.
+//! - A chunk's state is decided once per epoch: no member is asked to adopt before enough members hold it
 //!   durably, and from then on it stands.
 //! - What a member does not hold is noted: writes that it owes, blocks that it misses. It is read where it holds
 //!   everything and has adopted this epoch.
@@ -173,7 +173,8 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
             volume.pause(pause.min(end.saturating_sub(volume.rt.now()))).await;
             pause *= 2;
         }
-        let mut found = findings::findings(volume, peers, is_new());
+        let mut found = findings::findings(volume, peers, &volume.health_with(is_new()), is_new());
+        found.baseline.take_if(|_| volume.is_stopped());
         found.flaws.is_unfinished |= volume.is_stopped() || findings::is_busy(volume, is_new());
         self.stop(why);
         found
@@ -255,7 +256,7 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
         self.0.reader.read(offset, len, trace).await
     }
 
-    /// Writes `data` at `offset` (bytes, multiples of 512). `Ok` means durable on `min_copies` copies.
+    /// Writes `data` at `offset` (bytes, multiples of 512). `Ok` means durable on a write quorum of copies.
     ///
     /// The request takes its place in the order when the future is first polled.
     ///
@@ -429,6 +430,11 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
     /// returns.
     pub async fn scrub(&self, tell: impl FnMut(u32, u32)) -> Result<Scrubbed, Stopped> {
         self.0.upkeep.scrub.scrub(tell).await
+    }
+
+    /// Reads a block from every copy that may serve it now. All must return the same.
+    pub async fn read_each_copy(&self, offset: u64) -> Vec<(DiskId, Bytes)> {
+        self.0.reader.read_each_copy(offset).await
     }
 
     /// Counts what the volume takes up; `tell` hears how many chunks have been looked at, of how many.

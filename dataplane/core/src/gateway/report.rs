@@ -58,8 +58,9 @@ impl GatewayReport {
         let sessions = peers.sessions();
         let evicted = sessions.iter().filter(|s| s.evictions.are_repeated(now));
         let is_new = is_new(peers, now);
+        let health = volume.health_with(&is_new);
         GatewayReport {
-            health: volume.health_with(&is_new),
+            health,
             leaving_replicas: volume.census().leaving(),
             full: counters.without_space.get() > 0,
             backup_problem: peers.backup_problem(),
@@ -73,24 +74,17 @@ impl GatewayReport {
             scrub_passes: counters.scrub_passes.get(),
             bad_blocks: counters.bad_blocks.get(),
             packs: volume.versions.told().cold.is_some().then(|| pack_report(volume)),
-            findings: volume.is_ready.get().then(|| findings(volume, peers, &is_new)),
+            findings: volume.is_ready.get().then(|| findings(volume, peers, &health, &is_new)),
         }
-    }
-
-    /// Chunks that cannot be written, or not even be read, before more copies can be reached.
-    pub fn waiting_chunks(&self) -> u32 {
-        self.health.waiting - self.health.new + self.health.unwritable
     }
 
     /// The part of a heartbeat's report that the gateway knows.
     pub fn into_report(self, volume: VolumeId, epoch: Epoch, state: ServeState) -> VolumeReport {
-        // A copy is being moved: there is one more until it is.
-        let one_more = self.health.degraded - self.health.short;
         VolumeReport {
-            healthy_chunks: self.health.healthy + one_more,
-            degraded_chunks: self.health.short + self.health.waiting - self.health.new,
-            waiting_chunks: self.waiting_chunks(),
-            leaving_replicas: self.leaving_replicas.max(one_more),
+            healthy_chunks: self.health.healthy + self.health.moving_chunks(),
+            degraded_chunks: self.health.degraded_chunks(),
+            waiting_chunks: self.health.waiting_chunks(),
+            leaving_replicas: self.leaving_replicas.max(self.health.moving_chunks()),
             full: self.full,
             copied_bytes: self.copied_bytes,
             scrubbed_blocks: self.scrubbed_blocks,

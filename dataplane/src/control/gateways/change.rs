@@ -131,7 +131,7 @@ mod tests {
 
     fn ask(volume: &str, epoch: u32, indexes: impl IntoIterator<Item = u32>) -> (ChangeAsk, Answered) {
         let (answer, answered) = async_channel::bounded(1);
-        let change = |index| ReplicaChange { index, config: ConfigNo(1), remove: vec![], add: 1 };
+        let change = |index| ReplicaChange { index, config: ConfigNo(1), remove: vec![], add: 1, quorum: None };
         let changes = indexes.into_iter().map(change).collect();
         (ChangeAsk { volume: attached(volume), epoch: Epoch(epoch), changes, answer }, answered)
     }
@@ -144,6 +144,7 @@ mod tests {
             replicas: vec![],
             pack: None,
             retired: Vec::new(),
+            quorum: None,
         }
     }
 

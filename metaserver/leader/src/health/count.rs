@@ -220,9 +220,9 @@ impl Counter<'_> {
         if flaws.behind.is_empty() || !flaws.behind.is_disjoint(&self.disks.reachable) {
             return;
         }
-        self.found.waiting = self.found.waiting.max(flaws.waiting_chunks);
+        self.found.waiting = self.found.waiting.max(flaws.undecided_chunks);
         if flaws.behind.iter().all(|id| self.state.disk(*id).is_none_or(|disk| disk.death.is_some())) {
-            self.found.stranded = self.found.stranded.max(flaws.waiting_chunks);
+            self.found.stranded = self.found.stranded.max(flaws.undecided_chunks);
         }
     }
 

@@ -1,7 +1,7 @@
 //! The checks of a salvage that depend on what nodes report.
 
 use super::view::View;
-use levee_meta_state::{Chunk, Salvage};
+use levee_meta_state::Salvage;
 use levee_proto::api::{Problem, ProblemKind, SalvagePlan, SalvageVolume};
 use levee_proto::{DiskId, VolumeId};
 use std::collections::BTreeSet;
@@ -11,8 +11,12 @@ pub fn plan(view: &View<'_>, name: &str) -> Result<SalvagePlan, Problem> {
     let damaged = damaged_ancestors(view, name)?;
     let plan = view.state.salvage_plan(name, &damaged)?;
     let volumes = view.state.salvaged_with(name, &damaged)?.into_iter().filter_map(|id| view.state.volume(id));
-    let members = volumes.flat_map(|volume| volume.chunks.values()).flat_map(Chunk::places);
-    let disks: BTreeSet<DiskId> = members.map(|(_, place)| place.disk).collect();
+    let mut disks = BTreeSet::<DiskId>::new();
+    for chunk in volumes.flat_map(|volume| volume.chunks.values()) {
+        disks.extend(chunk.places().map(|(_, place)| place.disk));
+        let retired = view.state.retired_of(chunk).filter(|(_, retired)| retired.fragment.is_none());
+        disks.extend(retired.map(|(_, retired)| retired.place.disk));
+    }
     disks.into_iter().try_for_each(|disk| check_disk(view, name, disk))?;
     Ok(plan)
 }
@@ -30,7 +34,7 @@ fn damaged_ancestors(view: &View<'_>, name: &str) -> Result<BTreeSet<VolumeId>, 
     Ok(ancestors.filter(|id| damage.get(id).is_some_and(|damage| damage.is_blocking)).collect())
 }
 
-/// A member's disk must either work and be in use, or be dead and not work.
+/// The disk of a member or a retired copy must either work and be in use, or be dead and not work.
 fn check_disk(view: &View<'_>, name: &str, id: DiskId) -> Result<(), Problem> {
     let Some(disk) = view.state.disk(id) else { return Ok(()) };
     let (node, is_up) = (view.name(disk.node), view.is_up(disk.node));

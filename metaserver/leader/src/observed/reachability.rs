@@ -75,8 +75,9 @@ impl Observed {
         let disks = state.disks().map(|(_, disk)| disk).filter(|disk| disk.state() == DiskState::InService);
         let fitting = disks.filter(|disk| volume.class.is_none_or(|class| class == disk.class));
         let storing: BTreeSet<NodeId> = fitting.map(|disk| disk.node).collect();
-        let suffices =
-            |nodes: &BTreeSet<NodeId>| nodes.intersection(&storing).count() >= usize::from(volume.min_copies);
+        let suffices = |nodes: &BTreeSet<NodeId>| {
+            nodes.intersection(&storing).count() >= usize::from(state.fewest_members(volume))
+        };
         // With too few, writes wait either way, but a refusal would count as a lack of space.
         [preferred, linked].into_iter().find(suffices).unwrap_or(nodes)
     }

@@ -1,7 +1,7 @@
 //! Enables the features that all nodes have.
 
 use crate::health::View;
-use levee_meta_state::{Command, EnableFeature};
+use levee_meta_state::{Change, Command, EnableFeature};
 use levee_proto::api::FEATURES;
 
 pub fn tend(view: &View<'_>, commands: &mut Vec<Command>) {
@@ -11,6 +11,6 @@ pub fn tend(view: &View<'_>, commands: &mut Vec<Command>) {
         return;
     }
     let is_ready = |feature: &&&str| !state.features().contains(**feature) && state.all_nodes_have(feature);
-    commands
-        .extend(FEATURES.iter().filter(is_ready).map(|feature| EnableFeature { feature: feature.to_string() }.into()));
+    let ready = FEATURES.iter().filter(is_ready).map(|feature| EnableFeature { feature: feature.to_string() });
+    commands.extend(ready.filter(|enable| enable.level() <= state.level()).map(Command::from));
 }

@@ -4,9 +4,9 @@
 //! down, and is never disabled; from then on, a daemon without it cannot register.
 
 use crate::limits::{MAX_FEATURES, MAX_SOFTWARE_WORD};
-use crate::machine::{Change, NODE_FEATURES, State, conflict, invalid, unavailable};
+use crate::machine::{Change, NODE_FEATURES, RELEASE_0_5, State, conflict, invalid, unavailable};
 use levee_proto::NodeId;
-use levee_proto::api::{FEATURE_FINDINGS, Problem, RegisterNode, Software};
+use levee_proto::api::{FEATURE_FINDINGS, FEATURE_WRITE_QUORUMS, Problem, RegisterNode, Software};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use uuid::Uuid;
@@ -53,6 +53,10 @@ impl Change for EnableFeature {
     const LEVEL: u32 = NODE_FEATURES;
     const TAKES_KEY: bool = false;
 
+    fn level(&self) -> u32 {
+        if self.feature == FEATURE_WRITE_QUORUMS { RELEASE_0_5 } else { Self::LEVEL }
+    }
+
     fn validate(&self) -> Result<(), Problem> {
         validate_word("feature", &self.feature)
     }
@@ -63,8 +67,10 @@ impl Change for EnableFeature {
         }
         if state.tables.features.insert(self.feature.clone()) {
             state.touch_all();
-            if self.feature == FEATURE_FINDINGS {
-                state.doubt_all_volumes();
+            match self.feature.as_str() {
+                FEATURE_FINDINGS => state.doubt_all_volumes(),
+                FEATURE_WRITE_QUORUMS => state.begin_quorums(),
+                _ => {}
             }
         }
         Ok(())

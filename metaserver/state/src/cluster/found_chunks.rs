@@ -201,6 +201,7 @@ impl State {
             config,
             replicas: replicas.iter().map(|found| found.place).collect(),
             pack,
+            quorum: self.quorum_of_found(id, replicas.len()),
         })
     }
 
@@ -224,7 +225,7 @@ impl State {
             && index < volume.chunk_count()
             && volume.chunks.get(&index).is_none_or(|known| known.id < chunk.id)
             && chunk.places().all(|(_, place)| is_valid(&place))
-            && count_nodes(chunk) >= usize::from(volume.min_copies)
+            && count_nodes(chunk) >= usize::from(self.fewest_members(volume))
             && chunk.replicas.len() <= self.most_recovered_members(volume)
     }
 

@@ -167,6 +167,8 @@ impl State {
         for id in volumes {
             self.forget_reservation(id);
             self.suspend_initiators(id);
+            // Chunks return or are restarted with other replicas than it covers.
+            self.update_volume(id, |volume| volume.baseline = None);
             self.leap_epoch(id);
         }
         self.doubt_all_volumes();

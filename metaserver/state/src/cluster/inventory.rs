@@ -5,6 +5,7 @@ use crate::limits::{MAX_DISKS_PER_NODE, MAX_ERAS, MAX_OPENS_LOST};
 use crate::machine::{
     CALLERS, Change, Chunk, HISTORIES, Newer, OnNode, State, VANISHED_CHUNKS, fenced, invalid, no_node, unavailable,
 };
+use crate::placement::quorums::ALL_MUST_RESPOND;
 use levee_proto::api::*;
 use levee_proto::{ChunkId, Epoch, Fence, NodeId, Version, VolumeId};
 use std::collections::BTreeMap;
@@ -272,6 +273,7 @@ impl State {
         newer.chunk_by(|a, b| (a.volume, a.index) == (b.volume, b.index)).for_each(|replicas| self.adopt_set(replicas));
         if self.level() >= VANISHED_CHUNKS {
             self.tables.recovery.held.extend(newer.iter().map(|r| r.replica));
+            self.distrust_quorums();
             self.find_vanished_chunks();
         }
         self.trim_reports();
@@ -299,7 +301,8 @@ impl State {
         let Some(Newer { volume: id, index, config, .. }) = replicas.last().copied() else { return };
         let Some(volume) = self.tables.volumes.get(&id) else { return };
         let Some(chunk) = volume.chunks.get(&index) else { return };
-        let (min_copies, most) = (usize::from(volume.min_copies), self.most_recovered_members(volume));
+        let (min_copies, most) = (usize::from(self.fewest_members(volume)), self.most_recovered_members(volume));
+        let quorum = chunk.quorum.map(|_| ALL_MUST_RESPOND);
         let newer = replicas.iter().rev().map(|r| ReplicaPlace { replica: r.replica, node: r.node, disk: r.disk });
         let may_stay = |place: &&ReplicaPlace| {
             let is_covered = self.level() < HISTORIES || self.tables.recovery.covered.contains(&place.disk);
@@ -317,7 +320,7 @@ impl State {
         let Some(next) = config.next().filter(|_| set.len() >= min_copies) else {
             return self.tables.recovery.note_lost(id, chunk);
         };
-        self.put_set(id, index, Chunk { id: chunk, config: next, replicas: set, pack });
+        self.put_set(id, index, Chunk { id: chunk, config: next, replicas: set, pack, quorum });
         self.note_recovered_members(id, found.min(most));
         if found > most {
             // Which of them were members last nobody can tell.

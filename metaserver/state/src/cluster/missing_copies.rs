@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 /// The copies of a chunk. Those on dead disks count only if they were reported.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Copies {
+pub(crate) struct Copies {
     pub reported: u8,
     pub missing: u8,
     /// On disks that no report covers.
@@ -141,7 +141,7 @@ impl State {
         is_pack_gone || (!has_newer_set && missing >= volume.min_copies && missing > reported)
     }
 
-    pub(super) fn count_copies(&self, places: impl Iterator<Item = ReplicaPlace>) -> Copies {
+    pub(crate) fn count_copies(&self, places: impl Iterator<Item = ReplicaPlace>) -> Copies {
         let (recovery, mut copies) = (&self.tables.recovery, Copies::default());
         for place in places {
             if recovery.held.contains(&place.replica) {

@@ -103,7 +103,7 @@ impl State {
     fn apply_remedies(&mut self, id: VolumeId, remedies: &[(u32, Remedy)]) {
         let Some(volume) = self.volume(id).filter(|_| !remedies.is_empty()) else { return };
         let (name, is_open) = (volume.name.clone(), volume.attachment.as_ref().is_some_and(|a| a.opened_by.is_some()));
-        let (copies, mut gone) = (volume.min_copies..=volume.copies, vec![]);
+        let (copies, mut gone) = (self.fewest_members(volume)..=volume.copies, vec![]);
         let (recovery, Some(chunks)) = (&mut self.tables.recovery, self.tables.volumes.chunks_mut(id)) else { return };
         for (index, remedy) in remedies {
             let Some(mut chunk) = chunks.remove(index) else { continue };

@@ -7,7 +7,9 @@ use crate::machine::records::nodes::Retired;
 use crate::machine::records::volumes::{Chunk, Volume};
 use crate::machine::state::State;
 use levee_probe::mutant;
-use levee_proto::api::{ChunkInfo, FEATURE_FINDINGS, ReplicaPlace, RetiredReplica, ScrubOrders};
+use levee_proto::api::{
+    ChunkInfo, FEATURE_FINDINGS, FEATURE_WRITE_QUORUMS, ReplicaPlace, RetiredReplica, ScrubOrders, is_pair,
+};
 use levee_proto::wire::mix;
 use levee_proto::{ChunkId, DiskId, NodeId, VolumeId};
 
@@ -15,6 +17,16 @@ impl State {
     /// False until all meta servers and nodes are upgraded: an older gateway could not end a doubt.
     pub fn records_findings(&self) -> bool {
         self.level() >= FINDINGS && self.tables.features.contains(FEATURE_FINDINGS)
+    }
+
+    /// Whether chunks can have write quorums of their own, and volumes baselines. Older gateways would ignore both.
+    pub fn records_quorums(&self) -> bool {
+        self.tables.features.contains(FEATURE_WRITE_QUORUMS)
+    }
+
+    /// The fewest members with which a chunk of the volume can be served.
+    pub fn fewest_members(&self, volume: &Volume) -> u8 {
+        if self.records_quorums() && is_pair(volume.copies) { 1 } else { volume.min_copies }
     }
 
     pub fn doubt_of(&self, id: VolumeId) -> Option<&Doubt> {

@@ -346,7 +346,11 @@ impl State {
         let (members, copies) = (chunk.replicas.len(), usize::from(volume.copies));
         // Chunks keep the former number of copies until the gateway has removed the surplus.
         let copies = if volume.storage_change.is_some() { usize::from(MAX_COPIES) } else { copies };
-        let fewest = usize::from(volume.min_copies);
+        let quorum = volume.quorum_of(chunk);
+        let fewest = usize::from(quorum.size()).max(1);
+        if let levee_proto::api::WriteQuorum::Only(disk) = quorum {
+            ensure!(chunk.replicas.iter().any(|r| r.disk == disk), "chunk {id} is written to a disk without a member");
+        }
         ensure!((fewest..=copies + 1).contains(&members), "chunk {id} has {members} replicas, of {copies}");
         let disks: BTreeSet<DiskId> = chunk.replicas.iter().map(|r| r.disk).collect();
         ensure!(disks.len() == members, "chunk {id} has two replicas on one disk");

@@ -176,7 +176,13 @@ impl State {
     /// The chunks at these positions, in the order asked for.
     pub(crate) fn chunk_infos(&self, id: VolumeId, indexes: &[u32]) -> Vec<ChunkInfo> {
         let Some(volume) = self.tables.volumes.get(&id) else { return Vec::new() };
-        indexes.iter().filter_map(|i| Some(self.chunk_info(*i, volume.chunks.get(i)?))).collect()
+        // The gateway may not have heard of a change of `min_copies` yet.
+        let info = |index: &u32| {
+            let chunk = volume.chunks.get(index)?;
+            let quorum = self.records_quorums().then(|| volume.quorum_of(chunk));
+            Some(ChunkInfo { quorum, ..self.chunk_info(*index, chunk) })
+        };
+        indexes.iter().filter_map(info).collect()
     }
 }
 

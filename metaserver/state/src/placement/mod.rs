@@ -16,6 +16,7 @@ pub mod moves;
 pub mod new_chunks;
 pub mod overcommit;
 pub mod packs;
+pub mod quorums;
 pub mod relocations;
 pub mod replica_changes;
 pub mod respread;

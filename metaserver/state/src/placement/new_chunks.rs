@@ -53,7 +53,7 @@ impl Change for Placing<AllocateChunks> {
             plan.push((index, places));
         }
         for (index, places) in plan {
-            state.place(id, index, places);
+            state.place(id, index, places, |node| node == need.gateway || alive.contains(&node));
         }
         Ok(AllocatedChunks { chunks: state.chunk_infos(id, &request.indexes) })
     }
@@ -72,20 +72,22 @@ impl State {
             return Err(invalid(format!("volume '{}' has {count} chunks, there is no chunk {index}", volume.name)));
         }
         let missing = request.indexes.iter().copied().filter(|i| !volume.chunks.contains_key(i)).collect();
-        let (copies, min_copies) = (volume.copies.into(), volume.min_copies.into());
+        let (copies, min_copies) = (volume.copies.into(), self.fewest_members(volume).into());
         let local = self.tables.placement.local_copy;
         Ok((Need { copies, min_copies, gateway: attachment.node, local }, missing))
     }
 
-    fn place(&mut self, id: VolumeId, index: u32, places: Vec<(NodeId, DiskId)>) {
+    fn place(&mut self, id: VolumeId, index: u32, places: Vec<(NodeId, DiskId)>, is_live: impl Fn(NodeId) -> bool) {
         let chunk = self.tables.last.next_chunk();
         let mut replicas = Vec::with_capacity(places.len());
         for (node, disk) in places {
             self.count_copy(disk, chunk);
             replicas.push(ReplicaPlace { replica: self.tables.last.next_replica(), node, disk });
         }
+        let live = replicas.iter().copied().filter(|place| is_live(place.node));
+        let quorum = self.volume(id).filter(|_| self.records_quorums()).and_then(|volume| volume.first_quorum(live));
         if let Some(chunks) = self.tables.volumes.chunks_mut(id) {
-            chunks.insert(index, Chunk { id: chunk, config: ConfigNo::FIRST, replicas, pack: None });
+            chunks.insert(index, Chunk { id: chunk, config: ConfigNo::FIRST, replicas, pack: None, quorum });
         }
     }
 }

@@ -233,7 +233,7 @@ impl State {
         };
         let pack = PackInfo { version: volume.version, data_blocks, fragment_blocks, ..reserved.pack };
         let class = self.cold_class(volume);
-        let successor = self.empty_successor(pack, places.into_iter());
+        let successor = self.empty_successor(id, pack, places.into_iter());
         self.count_placed(successor.replicas.iter().map(|place| (successor.id, *place)));
         let old = self.update_volume(id, |volume| {
             let cold = volume.cold.get_or_insert_default();
@@ -268,13 +268,23 @@ impl State {
     /// For a pack of this volume that has lost its successor.
     pub(crate) fn new_successor(&mut self, id: VolumeId, pack: PackInfo) -> Chunk {
         let places = self.places_beside(&pack, &self.tables.volumes[&id]);
-        self.empty_successor(pack, places.into_iter())
+        self.empty_successor(id, pack, places.into_iter())
     }
 
     /// A successor with new replicas on the disks of `places`. They are not counted as placed yet.
-    fn empty_successor(&mut self, pack: PackInfo, places: impl Iterator<Item = ReplicaPlace>) -> Chunk {
-        let replicas = places.map(|place| ReplicaPlace { replica: self.tables.last.next_replica(), ..place }).collect();
-        Chunk { id: pack.successor(), config: ConfigNo::FIRST_OF_SUCCESSOR, replicas, pack: Some(Box::new(pack)) }
+    fn empty_successor(&mut self, id: VolumeId, pack: PackInfo, places: impl Iterator<Item = ReplicaPlace>) -> Chunk {
+        let replicas: Vec<_> =
+            places.map(|place| ReplicaPlace { replica: self.tables.last.next_replica(), ..place }).collect();
+        // The packed chunk may have had fewer members than a `min_copies` that was raised since.
+        let volume = self.volume(id).filter(|_| self.records_quorums());
+        let quorum = volume.and_then(|volume| volume.first_quorum(replicas.iter().copied()));
+        Chunk {
+            id: pack.successor(),
+            config: ConfigNo::FIRST_OF_SUCCESSOR,
+            replicas,
+            pack: Some(Box::new(pack)),
+            quorum,
+        }
     }
 
     fn commit_move(&mut self, id: VolumeId, replica: ReplicaId, keeps_old: bool) -> Result<(), Error> {

@@ -18,10 +18,10 @@
 use crate::error::Error;
 use crate::error::ErrorKind::Misplaced;
 use crate::limits::{MAX_CHANGES, MAX_COPIES};
-use crate::machine::{Change, Chunk, OVERCOMMIT, Placing, SPREAD, State, invalid, not_found};
+use crate::machine::{Change, Chunk, OVERCOMMIT, Placing, RELEASE_0_5, SPREAD, State, invalid, not_found};
 use crate::placement::choose_disks::{MAKE_ROOM, Room, Scope, Taken};
 use crate::placement::relocations::Left;
-use levee_proto::api::{ChangeReplicas, ChangedReplicas, DiskState, Problem, ReplicaChange, ReplicaPlace};
+use levee_proto::api::{ChangeReplicas, ChangedReplicas, DiskState, Problem, ReplicaChange, ReplicaPlace, WriteQuorum};
 use levee_proto::{ConfigNo, DiskId, NodeId, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,6 +32,7 @@ struct Plan {
     keep: Vec<ReplicaPlace>,
     leave: Vec<ReplicaPlace>,
     join: Vec<(NodeId, DiskId)>,
+    quorum: Option<WriteQuorum>,
 }
 
 /// Each change by itself: made, refused, or about a set that is no more.
@@ -67,7 +68,8 @@ impl Change for Placing<ChangeReplicas> {
     }
 
     fn level(&self) -> u32 {
-        self.needed_level()
+        let changes_a_quorum = self.request.changes.iter().any(|change| change.quorum.is_some());
+        if changes_a_quorum { RELEASE_0_5 } else { self.needed_level() }
     }
 
     fn volume(&self) -> Option<&str> {
@@ -102,7 +104,8 @@ impl Change for Placing<ChangeReplicas> {
                 Err(why) => refusals.push(format!("chunk {}: {why}", change.index)),
             }
         }
-        let changed: Vec<u32> = plans.iter().map(|plan| plan.index).collect();
+        let changed: Vec<u32> =
+            plans.iter().filter(|plan| plan.leave.len() + plan.join.len() > 0).map(|plan| plan.index).collect();
         state.release_retired(released);
         state.carry_out(id, plans);
         state.give_up_overtaken_moves(id, &changed);
@@ -132,6 +135,10 @@ impl State {
             .next()
             .ok_or_else(|| Misplaced.because("its config numbers are used up: copy the volume to a new one"))?;
         let (leave, keep) = split(chunk, change)?;
+        let quorum = self.quorum_after((volume, chunk), change, &keep);
+        if change.quorum.is_some() {
+            return Ok(Plan { index: change.index, config, keep, leave, join: Vec::new(), quorum: quorum? });
+        }
         let (members, copies) = (keep.len() + usize::from(change.add), usize::from(volume.copies));
         let is_short = members < copies && members <= chunk.replicas.len();
         if is_short || (members > copies + 1 && change.add > 0) {
@@ -142,7 +149,7 @@ impl State {
         if change.add == 0 && members == copies {
             self.check_spread(&keep, &leave)?;
         }
-        let mut taken = self.taken(chunk, &keep);
+        let (quorum, mut taken) = (quorum?, self.taken(chunk, &keep));
         let due = self.due_move(chunk, copies, change);
         let is_growth =
             volume.storage_change.is_some() && leave.is_empty() && keep.len() < copies && self.is_in_service(chunk);
@@ -161,7 +168,7 @@ impl State {
             join.push((node, disk));
         }
         join.iter().for_each(|(node, disk)| room.take_place(*node, *disk, chunk.id));
-        Ok(Plan { index: change.index, config, keep, leave, join })
+        Ok(Plan { index: change.index, config, keep, leave, join, quorum })
     }
 
     fn disk_state(&self, disk: DiskId) -> DiskState {
@@ -207,8 +214,11 @@ impl State {
         let Some(chunks) = tables.volumes.chunks_mut(id) else { return };
         for plan in plans {
             let Some(chunk) = chunks.get_mut(&plan.index) else { continue };
-            chunk.config = plan.config;
+            (chunk.config, chunk.quorum) = (plan.config, plan.quorum);
             chunk.replicas = plan.keep;
+            if plan.leave.is_empty() && plan.join.is_empty() {
+                continue;
+            }
             let places = plan.leave.into_iter().map(|place| (chunk.id, place)).collect();
             gone.push(Left { index: plan.index, chunk: chunk.id, places });
             for (node, disk) in plan.join {
@@ -233,7 +243,7 @@ fn is_free(chunk: &Chunk, change: &ReplicaChange) -> bool {
 
 /// Those that leave and those that stay.
 fn split(chunk: &Chunk, change: &ReplicaChange) -> Result<(Vec<ReplicaPlace>, Vec<ReplicaPlace>), Error> {
-    if change.remove.is_empty() && change.add == 0 {
+    if change.remove.is_empty() && change.add == 0 && change.quorum.is_none() {
         return Err(Misplaced.because("nothing was asked for"));
     }
     let members: BTreeMap<_, _> = chunk.replicas.iter().map(|r| (r.replica, *r)).collect();

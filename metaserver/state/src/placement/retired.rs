@@ -7,10 +7,13 @@
 //! Invariant: a retired replica is deleted only when the gateway releases it, its chunk or pack is gone, or an operator
 //! removes its disk by force.
 
+use crate::limits::MAX_COPIES;
 use crate::machine::{Chunk, Retired, State};
+use crate::placement::quorums::ALL_MUST_RESPOND;
 use levee_probe::mutant;
 use levee_proto::api::{ReplicaChange, ReplicaPlace};
 use levee_proto::{ChunkId, DiskId, VolumeId};
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 impl State {
@@ -55,16 +58,34 @@ impl State {
         named.filter(|_| change.config == chunk.config).map(|(id, retired)| (retired.place.disk, id)).collect()
     }
 
-    /// For a salvage: makes a retired copy whose disk has returned a member again. The source of its replacement may
-    /// have died before that was filled.
-    pub(crate) fn reinstate_retired(&mut self, chunk: &mut Chunk) {
+    /// The retired copies that a salvage merges with the members, the newest first.
+    pub(crate) fn salvageable(&self, chunk: &Chunk) -> Vec<ReplicaPlace> {
+        let mut copies: Vec<_> = self.returned_copies(chunk).filter(|_| self.records_quorums()).collect();
+        copies.sort_by_key(|place| Reverse(place.replica));
+        copies.truncate((usize::from(MAX_COPIES) + 1).saturating_sub(chunk.replicas.len()));
+        copies
+    }
+
+    fn returned_copies<'a>(&'a self, chunk: &'a Chunk) -> impl Iterator<Item = ReplicaPlace> + 'a {
         let copies = self.retired_of(chunk).filter(|(id, _)| *id == chunk.id).map(|(_, retired)| retired.place);
-        let oldest = copies.filter(|place| !self.is_on_dead_disk(place)).min_by_key(|place| place.replica);
-        let Some((place, config)) = oldest.zip(chunk.config.next()) else { return };
-        self.forget_earlier_deletes(place.disk, chunk.id);
-        self.count_placed(std::iter::once((chunk.id, place)));
-        chunk.replicas.push(place);
-        chunk.config = config;
+        copies.filter(|place| !self.is_on_dead_disk(place))
+    }
+
+    /// For a salvage: makes the retired copies whose disks have returned members again. The source of their
+    /// replacements may have died before those were filled. Any one of them may be the only copy with a write, and none
+    /// can speak for the others.
+    pub(crate) fn reinstate_retired(&mut self, chunk: &mut Chunk, has_room_for_one: bool) {
+        let mut places = self.salvageable(chunk);
+        if !self.records_quorums() {
+            places.extend(self.returned_copies(chunk).min_by_key(|place| place.replica).filter(|_| has_room_for_one));
+        }
+        let Some(config) = chunk.config.next().filter(|_| !places.is_empty()) else { return };
+        for place in places {
+            self.forget_earlier_deletes(place.disk, chunk.id);
+            self.count_placed(std::iter::once((chunk.id, place)));
+            chunk.replicas.push(place);
+        }
+        (chunk.config, chunk.quorum) = (config, self.records_quorums().then_some(ALL_MUST_RESPOND));
     }
 
     /// Lets the nodes delete these replicas, if they are retired.

@@ -162,9 +162,8 @@ impl State {
             if let Some(pack) = chunk.pack.take_if(|pack| self.is_pack_lost(pack)) {
                 gone.extend(fragment_places(&pack));
             }
-            if chunk.replicas.iter().any(|place| given_up.contains(&place.disk)) && chunk.replicas.len() <= copies {
-                self.reinstate_retired(chunk);
-            }
+            let has_dead_member = chunk.replicas.iter().any(|place| given_up.contains(&place.disk));
+            self.reinstate_retired(chunk, has_dead_member && chunk.replicas.len() <= copies);
             if !chunk.replicas.iter().all(|place| given_up.contains(&place.disk)) {
                 return true;
             }
@@ -175,7 +174,11 @@ impl State {
             self.count_placed(chunk.replicas.iter().map(|place| (chunk.id, *place)));
             true
         });
+        let has_surplus = self.records_quorums() && chunks.values().any(|chunk| chunk.replicas.len() > copies + 1);
         self.update_volume(id, |volume| volume.chunks = chunks);
+        if has_surplus {
+            self.begin_storage_change(id);
+        }
         self.delete_replicas(gone);
         self.set_attachment(id, node, true);
         self.update_volume(id, |volume| volume.salvage = Some(Box::new(SalvageState::Running(given_up.to_vec()))));

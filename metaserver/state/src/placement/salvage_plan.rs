@@ -19,7 +19,7 @@ impl State {
                 let dead: Vec<_> = chunk.replicas.iter().filter(|place| self.is_on_dead_disk(place)).collect();
                 dead.iter().try_for_each(|place| self.check_given_up(name, place.disk))?;
                 disks.extend(dead.iter().map(|place| place.disk));
-                let survivors = chunk.replicas.len() - dead.len();
+                let survivors = chunk.replicas.len() - dead.len() + self.salvageable(chunk).len();
                 let is_stale = survivors > 0 && volume.lacks_quorum(chunk, |place| self.is_on_dead_disk(place));
                 let has_pack = chunk.pack.as_deref().map(|pack| !self.is_pack_lost(pack));
                 if has_pack == Some(false) {
@@ -35,10 +35,11 @@ impl State {
                 plan.stale_chunks += u64::from(!is_lost && (is_stale || survivors == 0));
                 needs_replacements |= (survivors == 0 && !is_lost)
                     || is_stale
-                    || (1..usize::from(volume.min_copies)).contains(&survivors);
+                    || (1..usize::from(self.fewest_members(volume))).contains(&survivors);
             }
             if needs_replacements {
-                self.check_enough_nodes(name, volume.copies)?;
+                let can_be_alone = self.fewest_members(volume) < volume.min_copies;
+                self.check_enough_nodes(name, if can_be_alone { 1 } else { volume.copies })?;
             }
         }
         Ok(SalvagePlan { disks: disks.into_iter().collect(), volumes, ..plan })
@@ -136,7 +137,7 @@ impl State {
 impl Volume {
     /// Whether the chunk's unusable copies alone may hold an acknowledged write, so that a takeover waits for them.
     pub fn lacks_quorum(&self, chunk: &Chunk, is_unusable: impl Fn(&ReplicaPlace) -> bool) -> bool {
-        let nodes: BTreeSet<NodeId> = chunk.replicas.iter().filter(|p| is_unusable(p)).map(|p| p.node).collect();
-        nodes.len() >= usize::from(self.min_copies) || chunk.replicas.iter().all(is_unusable)
+        let unusable = chunk.replicas.iter().copied().filter(|place| is_unusable(place));
+        self.quorum_of(chunk).is_met_by(unusable) || chunk.replicas.iter().all(is_unusable)
     }
 }

@@ -11,7 +11,7 @@ use crate::limits::{MAX_MOVES_PER_DISK, MAX_MOVES_UNDER_WAY};
 use crate::machine::{Chunk, FreeSpace, State, Volume, may_begin};
 use crate::placement::choose_disks::{Room, Scope, Taken};
 use crate::placement::packs::taken_beside;
-use levee_proto::api::{DiskState, PackInfo, PlannedMove, ReplicaPlace};
+use levee_proto::api::{DiskState, PackInfo, PlannedMove, ReplicaPlace, WriteQuorum};
 use levee_proto::{DiskId, NodeId, VolumeId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -71,7 +71,9 @@ impl State {
     }
 
     fn is_settled(&self, volume: &Volume, chunk: &Chunk) -> bool {
-        self.are_copies_placed(volume, chunk) && self.misplaced_fragment(volume, chunk).is_none()
+        self.are_copies_placed(volume, chunk)
+            && self.misplaced_fragment(volume, chunk).is_none()
+            && volume.quorum_of(chunk) == WriteQuorum::Any(volume.min_copies)
     }
 
     fn are_copies_placed(&self, volume: &Volume, chunk: &Chunk) -> bool {
@@ -190,6 +192,9 @@ impl Planner<'_> {
         } else if members < copies {
             self.probe(index, chunk, None);
         } else {
+            // The gateway changes the quorum.
+            self.pass.can_progress |=
+                state.are_copies_placed(volume, chunk) && state.misplaced_fragment(volume, chunk).is_none();
             for place in state.misplaced(volume, chunk) {
                 if self.begin_move(index, chunk, place) {
                     return;

@@ -129,7 +129,7 @@ impl State {
             let gain = count.gains.entry(disk).or_default();
             *gain = gain.saturating_add(self.mean_copy(replica.disk, around));
         }
-        count.unwritable += u64::from(places.len() < usize::from(volume.min_copies));
+        count.unwritable += u64::from(places.len() < usize::from(self.fewest_members(volume)));
         count.crowded += u64::from(places.iter().any(|place| spread.can_improve(&places, place, volume.class)));
     }
 

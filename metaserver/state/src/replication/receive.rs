@@ -73,7 +73,7 @@ impl State {
             failover: self.new_failover(offered.failover.as_deref()).unwrap_or_default(),
             ..VolumeOptions::default()
         };
-        let min_copies = offered.min_copies.min(copies);
+        let min_copies = self.min_copies_after((offered.copies, offered.min_copies), copies);
         let request = CreateVolume { name: name.clone(), size: offered.size, copies, min_copies, class, options };
         let volume = self.apply(&request)?.id;
         _ = self.apply(&OnVolume { name, request: offered.qos });

@@ -31,6 +31,7 @@ impl State {
             scrub: self.scrub_orders(id, volume),
             hold: history.group.filter(|g| !self.has_moved(g.group)).map(|g| g.version),
             copies: (self.level() >= STORAGE_CHANGES).then_some(volume.copies),
+            min_copies: self.records_quorums().then_some(volume.min_copies),
             domains: volume.storage_change.as_ref().map(|_| self.node_domains()),
         }
     }

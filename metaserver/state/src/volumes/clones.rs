@@ -167,7 +167,7 @@ impl State {
     fn pattern(&self, request: &CreateClones, reports: &RestoreReports) -> Result<(Volume, Option<Parent>), Problem> {
         let from = &request.from;
         if let Some(source) = &request.restore {
-            let creation = creation_of(request, source.size, RESTORED_COPIES, RESTORED_MIN_COPIES)?;
+            let creation = creation_of(self, request, source.size, (RESTORED_COPIES, RESTORED_MIN_COPIES))?;
             let pattern = self.new_volume(&creation, None)?;
             let parent = self.find_backup(source, &pattern, reports);
             return Ok((pattern, parent));
@@ -179,20 +179,20 @@ impl State {
         let volume = &self.tables.volumes[&id];
         self.check_depth(volume)?;
         self.admit(id, Operation::Clone)?;
-        let creation = creation_of(request, snapshot.size, volume.copies, volume.min_copies)?;
+        let creation = creation_of(self, request, snapshot.size, (volume.copies, volume.min_copies))?;
         let pattern = self.new_volume(&CreateVolume { class: volume.class, ..creation }, Some(volume))?;
         Ok((pattern, Some(Parent { volume: id, version })))
     }
 }
 
-/// The request for the first clone, given the size of its source and the default copies.
-fn creation_of(request: &CreateClones, size: u64, copies: u8, min_copies: u8) -> Result<CreateVolume, Problem> {
+/// The request for the first clone, given the size of its source and the default copies and `min_copies`.
+fn creation_of(state: &State, request: &CreateClones, size: u64, before: (u8, u8)) -> Result<CreateVolume, Problem> {
     let name = request.names.name_at(0);
     if request.size.is_some_and(|wanted| wanted < size) {
         return Err(invalid(format!("volume '{name}' is too small for {}, which has {size} bytes", request.from)));
     }
-    let (size, copies) = (request.size.unwrap_or(size), request.copies.unwrap_or(copies));
-    let min_copies = request.min_copies.unwrap_or(min_copies.min(copies));
+    let (size, copies) = (request.size.unwrap_or(size), request.copies.unwrap_or(before.0));
+    let min_copies = request.min_copies.unwrap_or(state.min_copies_after(before, copies));
     validate_copies(&name, copies, min_copies)?;
     Ok(CreateVolume { name, size, copies, min_copies, class: None, options: request.options.clone() })
 }

@@ -5,7 +5,6 @@ use crate::machine::{
     Answer, Change, Disk, Growth, LABEL_WEIGHT, MOBILITY, State, TENANTS, Thing, Volume, exists, invalid, no_space,
     validate_failover, validate_full_name, validate_labels,
 };
-use crate::volumes::storage::copies_of_new;
 use levee_proto::api::*;
 use levee_proto::units::{MAX_EXISTING_VOLUME_SIZE, MAX_VOLUME_SIZE, show_size};
 use levee_proto::{BLOCK_SIZE, DiskId};
@@ -139,7 +138,8 @@ impl State {
     pub(crate) fn new_volume(&self, request: &CreateVolume, parent: Option<&Volume>) -> Result<Volume, Problem> {
         let CreateVolume { name, size, options, .. } = request;
         let storage = self.storage_of_new(name, options, parent.map(|parent| parent.name.as_str()));
-        let (copies, min_copies) = copies_of_new(storage, request.copies, request.min_copies);
+        let copies = storage.copies.unwrap_or(request.copies);
+        let min_copies = self.min_copies_after((request.copies, request.min_copies), copies);
         let class = storage.class_or(request.class);
         self.check_copies(name, copies, class)?;
         let volume = Volume {

@@ -3,9 +3,12 @@
 //! Opening a volume puts it in doubt, in the commit of the new epoch, so no write waits for the record. The doubt ends
 //! when that epoch's gateway has stopped and reports no flaws. After a crash, the leader opens the volume again.
 //!
+//! A gateway also reports the volume's *baseline* while all copies are complete. It outlives the doubt: later gateways
+//! recognize by it a disk that has gone back in time.
+//!
 //! Invariant: only a gateway that was told of some damage can remove it from the record.
 
-use crate::machine::{Change, Doubt, FINDINGS, State, invalid};
+use crate::machine::{Change, Doubt, FINDINGS, RecordedBaseline, State, invalid};
 use levee_probe::mutant;
 use levee_proto::api::{ChunkRange, Findings, Flaws, MAX_FINDINGS, Problem};
 use levee_proto::{NodeId, VolumeId};
@@ -13,6 +16,8 @@ use serde::{Deserialize, Serialize};
 
 /// The position of a running scrub is recorded at most so often.
 const SCRUB_RECORD_MS: u64 = 60_000;
+/// The same for the baseline of one epoch. Each volume in use has a new one all the time.
+const BASELINE_RECORD_MS: u64 = 600_000;
 
 /// Findings, each with the node that has sent them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,7 +38,8 @@ impl Change for RecordFindings {
     }
 
     fn weight(&self) -> usize {
-        let ranges = |it: &Findings| it.flaws.damaged.len() + it.flaws.lost.len() + it.ancestors.len();
+        let writes = |it: &Findings| it.baseline.as_ref().map_or(0, |baseline| baseline.writes.len() + 1);
+        let ranges = |it: &Findings| it.flaws.damaged.len() + it.flaws.lost.len() + it.ancestors.len() + writes(it);
         self.findings.iter().map(|(_, it)| 192 + 6 * it.flaws.behind.len() + 48 * ranges(it)).sum()
     }
 
@@ -44,6 +50,7 @@ impl Change for RecordFindings {
         for (node, findings) in &self.findings {
             if state.is_of_newest_gateway(*node, findings) {
                 state.record_scrub(findings);
+                state.record_baseline(findings);
                 state.record_flaws(findings, self.is_final);
             } else if self.is_final {
                 state.add_damage(findings.volume, &findings.flaws.damaged);
@@ -86,13 +93,28 @@ impl State {
         };
         let gist = |it: Flaws| Flaws {
             degraded_chunks: it.degraded_chunks.min(1),
-            waiting_chunks: it.waiting_chunks.min(1),
+            undecided_chunks: it.undecided_chunks.min(1),
             is_unfinished: false,
             ..it
         };
         gist(doubt.with(findings)) != gist(doubt.flaws.clone())
+            || self.has_new_baseline(findings, now_ms)
             || has_new_pass(findings, scrub.last_pass)
             || (findings.scrub_next != scrub.next && now_ms.abs_diff(scrub.advanced_ms) >= SCRUB_RECORD_MS)
+    }
+
+    fn has_new_baseline(&self, findings: &Findings, now_ms: u64) -> bool {
+        let Some(new) = findings.baseline.as_deref().filter(|_| self.records_quorums()) else { return false };
+        self.volume(findings.volume).and_then(|volume| volume.baseline.as_deref()).is_none_or(|old| {
+            let is_due = old.baseline.epoch != new.epoch || now_ms.abs_diff(old.recorded_ms) >= BASELINE_RECORD_MS;
+            is_due && old.baseline != *new
+        })
+    }
+
+    fn record_baseline(&mut self, findings: &Findings) {
+        let Some(baseline) = findings.baseline.as_deref().filter(|_| self.records_quorums()) else { return };
+        let recorded = RecordedBaseline { baseline: baseline.clone(), recorded_ms: self.clock_ms() };
+        self.update_volume(findings.volume, |volume| volume.baseline = Some(Box::new(recorded)));
     }
 
     fn is_of_newest_gateway(&self, node: NodeId, findings: &Findings) -> bool {

@@ -106,5 +106,6 @@ fn opened(id: VolumeId, volume: &Volume, versions: VolumeVersions, page: ChunkPa
         writer: None,
         confirm_reads: volume.target_attachment().is_some(),
         serial: None,
+        baseline: volume.baseline.as_ref().map(|recorded| Box::new(recorded.baseline.clone())),
     }
 }

@@ -137,7 +137,7 @@ impl Change for OnVolume<RetypeVolume> {
         let volume = &state.tables.volumes[&id];
         check_cold_against_type(&self.name, volume.own_cold_policy(), &new)?;
         let (name, storage, cold) = (new.name, new.storage.or(self.request.storage), new.cold);
-        state.check_own_storage(volume, storage)?;
+        state.check_own_storage(volume, storage, None)?;
         let before = state.cold_policy(volume);
         let after = volume.own_cold_policy().or(cold);
         if after == before {
@@ -146,7 +146,7 @@ impl Change for OnVolume<RetypeVolume> {
             state.check_cold(&policy, storage.class_or(volume.class))?;
         }
         state.choose_qos(&self.name, &format!("has type {name} now"), |choice| choice.volume_type = Some(name))?;
-        state.set_storage(id, storage);
+        state.set_storage(id, storage, None);
         if state.cold_policy(&state.tables.volumes[&id]) != before {
             state.cold_policy_changed(id);
         }

@@ -1,14 +1,14 @@
 //! Sets the class and copies of volumes, directly or through their types.
 //!
-//! The record changes at once, and [`crate::placement::storage_changes`] adapts the chunks. `min_copies` never
-//! changes: after raising it, a takeover would assume that old writes are on more members than they are.
+//! The record changes at once, and [`crate::placement::storage_changes`] adapts the chunks. Their write
+//! quorums follow `min_copies`: see [`crate::placement::quorums`].
 //!
 //! Invariant: a volume has the class and copies that its type sets, unless it is kept only for its clones.
 
 use crate::limits::{MAX_COPIES, MAX_MOVES_UNDER_WAY};
 use crate::machine::{
-    Change, Claim, STORAGE_CHANGES, State, StorageChange, Volume, conflict, invalid, may_begin, not_enabled_yet,
-    promised, unavailable, validate_name,
+    Change, Claim, RELEASE_0_5, STORAGE_CHANGES, State, StorageChange, Volume, conflict, invalid, may_begin,
+    not_enabled_yet, promised, unavailable, validate_name,
 };
 use crate::placement::storage_changes::{Obstacle, StorageStatus};
 use crate::volumes::cold::check_cold_against_type;
@@ -43,13 +43,13 @@ impl Change for SetTypeStorage {
         let typed: Vec<VolumeId> = typed.map(|(id, _)| *id).collect();
         let mut growth = 0_u128;
         for volume in typed.iter().map(|id| &state.tables.volumes[id]) {
-            growth = growth.saturating_add(state.check_storage(volume, storage)?);
+            growth = growth.saturating_add(state.check_storage(volume, storage, None)?);
             state.check_cold_class(volume, storage)?;
             check_cold_against_type(&volume.name, volume.own_cold_policy(), &new)?;
         }
         state.check_provision(|| format!("volume type '{name}' cannot have more copies"), growth)?;
         state.store_type_storage(name, storage);
-        typed.into_iter().for_each(|id| _ = state.store_storage(id, storage));
+        typed.into_iter().for_each(|id| _ = state.store_storage(id, storage, None));
         let settings = if storage.is_empty() { "no class or copies".into() } else { storage.to_string() };
         state.tell(EventKind::Cluster, "cluster", format!("volume type '{name}' sets {settings} now"));
         Ok(())
@@ -147,8 +147,13 @@ impl State {
     }
 
     /// Refuses settings that one volume cannot get, also for its project's quota and the overcommit limit.
-    pub(crate) fn check_own_storage(&self, volume: &Volume, wanted: StorageSettings) -> Result<(), Problem> {
-        let provisioned = self.check_storage(volume, wanted)?;
+    pub(crate) fn check_own_storage(
+        &self,
+        volume: &Volume,
+        wanted: StorageSettings,
+        min_copies: Option<u8>,
+    ) -> Result<(), Problem> {
+        let provisioned = self.check_storage(volume, wanted, min_copies)?;
         if provisioned > 0 {
             self.check_provision(|| format!("volume '{}' cannot have more copies", volume.name), provisioned)?;
             self.check_growth(volume.owner(), Claim { provisioned, ..Claim::default() })?;
@@ -156,10 +161,22 @@ impl State {
         Ok(())
     }
 
+    /// The `min_copies` that a volume has with so many copies.
+    fn min_copies_with(&self, volume: &Volume, copies: u8, wanted: Option<u8>) -> u8 {
+        let inherited = inherited_min_copies((volume.copies, volume.min_copies), copies);
+        wanted.unwrap_or(if self.records_quorums() { inherited.max(volume.min_copies) } else { volume.min_copies })
+    }
+
+    /// The `min_copies` of a new volume that takes after one with the copies and `min_copies` in `before`.
+    pub(crate) fn min_copies_after(&self, before: (u8, u8), copies: u8) -> u8 {
+        if self.level() >= RELEASE_0_5 { inherited_min_copies(before, copies) } else { before.1.min(copies) }
+    }
+
     /// Returns by how much the settings raise the provisioned bytes.
-    fn check_storage(&self, volume: &Volume, wanted: StorageSettings) -> Result<u128, Problem> {
+    fn check_storage(&self, volume: &Volume, wanted: StorageSettings, min_copies: Option<u8>) -> Result<u128, Problem> {
         let (class, copies) = (wanted.class_or(volume.class), wanted.copies.unwrap_or(volume.copies));
-        if (class, copies) == (volume.class, volume.copies) {
+        let min_copies = self.min_copies_with(volume, copies, min_copies);
+        if (class, copies, min_copies) == (volume.class, volume.copies, volume.min_copies) {
             return Ok(0);
         }
         let name = volume.trashed.as_ref().map_or(&volume.name, |trashed| &trashed.name);
@@ -169,21 +186,18 @@ impl State {
         if volume.salvage_consent().is_some() {
             return Err(conflict(format!("volume '{name}' is being salvaged: wait until that has ended")));
         }
-        if copies < volume.min_copies {
+        if copies < min_copies {
             let place = if volume.trashed.is_some() { " in the trash" } else { "" };
+            let remedy = if self.records_quorums() { ": give --min-copies too" } else { ", which cannot be changed" };
             return Err(invalid(format!(
-                "volume '{name}'{place} cannot have fewer copies than its min_copies, {}, which cannot be changed",
-                volume.min_copies
+                "volume '{name}'{place} cannot have fewer copies than its min_copies, {min_copies}{remedy}"
             )));
         }
-        if copies != volume.copies && !self.features().contains(FEATURE_SET_COPIES) {
-            if self.all_nodes_have(FEATURE_SET_COPIES) {
-                return Err(not_enabled_yet(FEATURE_SET_COPIES));
-            }
-            return Err(conflict(format!(
-                "the copies of volume '{name}' cannot change until all storage daemons have the feature \
-                 {FEATURE_SET_COPIES}: upgrade them; `levee version` lists them"
-            )));
+        if copies != volume.copies {
+            self.check_changeable(name, "copies", FEATURE_SET_COPIES)?;
+        }
+        if min_copies != volume.min_copies {
+            self.check_changeable(name, "min_copies", FEATURE_WRITE_QUORUMS)?;
         }
         if copies > volume.copies || (class.is_some() && class != volume.class) {
             self.check_copies(name, copies, class)?;
@@ -191,19 +205,33 @@ impl State {
         Ok(if volume.is_hidden() { 0 } else { promised(volume.size, copies).saturating_sub(volume.promised()) })
     }
 
+    fn check_changeable(&self, name: &str, setting: &str, feature: &str) -> Result<(), Problem> {
+        match (self.features().contains(feature), self.all_nodes_have(feature)) {
+            (true, _) => Ok(()),
+            (false, true) => Err(not_enabled_yet(feature)),
+            (false, false) => Err(conflict(format!(
+                "the {setting} of volume '{name}' cannot change until all storage daemons have the feature \
+                 {feature}: upgrade them; `levee version` lists them"
+            ))),
+        }
+    }
+
     /// Applies checked settings to one volume, with an event.
-    pub(crate) fn set_storage(&mut self, id: VolumeId, wanted: StorageSettings) {
-        if self.store_storage(id, wanted) {
+    pub(crate) fn set_storage(&mut self, id: VolumeId, wanted: StorageSettings, min_copies: Option<u8>) {
+        let before = self.tables.volumes[&id].min_copies;
+        if self.store_storage(id, wanted, min_copies) {
             let volume = &self.tables.volumes[&id];
-            let (name, settings) = (volume.name.clone(), settings_of(volume));
-            self.tell(EventKind::Volume, name, format!("is set to {settings}"));
+            let (name, settings, now) = (volume.name.clone(), settings_of(volume), volume.min_copies);
+            let durability = if now == before { String::new() } else { format!(", with min-copies {now}") };
+            self.tell(EventKind::Volume, name, format!("is set to {settings}{durability}"));
         }
     }
 
     /// Returns whether anything has changed. The readers and mirrors of the volume's snapshots follow it.
-    fn store_storage(&mut self, id: VolumeId, wanted: StorageSettings) -> bool {
+    fn store_storage(&mut self, id: VolumeId, wanted: StorageSettings, min_copies: Option<u8>) -> bool {
         let volume = &self.tables.volumes[&id];
-        if wanted.or(settings_of(volume)) == settings_of(volume) {
+        let min_copies = self.min_copies_with(volume, wanted.copies.unwrap_or(volume.copies), min_copies);
+        if wanted.or(settings_of(volume)) == settings_of(volume) && min_copies == volume.min_copies {
             return false;
         }
         let snapshots = volume.history().snapshots.values();
@@ -215,6 +243,7 @@ impl State {
                 }
                 (volume.class, volume.copies) = (wanted.class_or(volume.class), wanted.copies.unwrap_or(volume.copies));
             });
+            self.store_min_copies(id, min_copies);
             self.begin_storage_change(id);
             self.give_up_moves(|one| one.volume == id, "its volume's class or copies have changed");
         }
@@ -281,9 +310,4 @@ fn explain(obstacle: Obstacle, volume: &Volume) -> String {
             format!("the {disks} with room would put copies into fewer zones or racks, or exceed the scatter width")
         }
     }
-}
-
-/// The copies and `min_copies` of a new volume whose type sets `storage`.
-pub(crate) fn copies_of_new(storage: StorageSettings, copies: u8, min_copies: u8) -> (u8, u8) {
-    storage.copies.map_or((copies, min_copies), |copies| (copies, min_copies.min(copies)))
 }

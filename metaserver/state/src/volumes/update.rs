@@ -1,18 +1,22 @@
 //! Changing the labels and the deletion protection of volumes and snapshots, and the other settings of volumes.
 
 use crate::machine::{
-    Answer, Change, IDENTITIES, LABEL_WEIGHT, LABELS, MOBILITY, OnSnapshot, OnVolume, Operation, Parent,
+    Answer, Change, IDENTITIES, LABEL_WEIGHT, LABELS, MOBILITY, OnSnapshot, OnVolume, Operation, Parent, RELEASE_0_5,
     STORAGE_CHANGES, State, TENANTS, Thing, changed_labels, check_not_point, conflict, invalid, snapshot_thing,
     validate_failover, validate_label_changes,
 };
+use crate::volumes::create::validate_copies;
 use crate::volumes::storage::validate_storage;
-use levee_proto::api::{EventKind, Problem, SnapshotInfo, SnapshotState, UpdateVolume, VolumeInfo};
+use levee_proto::api::{EventKind, MAX_COPIES, Problem, SnapshotInfo, SnapshotState, UpdateVolume, VolumeInfo};
 
 impl Change for OnVolume<UpdateVolume> {
     type Answer = VolumeInfo;
     const LEVEL: u32 = LABELS;
 
     fn level(&self) -> u32 {
+        if self.request.min_copies.is_some() {
+            return RELEASE_0_5;
+        }
         if self.request.identity.is_some() {
             return IDENTITIES;
         }
@@ -27,6 +31,9 @@ impl Change for OnVolume<UpdateVolume> {
 
     fn validate(&self) -> Result<(), Problem> {
         validate_storage(self.request.storage())?;
+        if let Some(min_copies) = self.request.min_copies {
+            validate_copies(&self.name, self.request.copies.unwrap_or(MAX_COPIES), min_copies)?;
+        }
         self.request.identity.iter().try_for_each(|identity| identity.check()).map_err(invalid)?;
         validate_failover(self.request.failover.as_deref())?;
         validate_label_changes(&self.request.labels)
@@ -41,7 +48,7 @@ impl Change for OnVolume<UpdateVolume> {
         let failover = state.new_failover(self.request.failover.as_deref())?;
         let storage = self.request.storage();
         state.check_against_type(&state.tables.volumes[&id], storage)?;
-        state.check_own_storage(&state.tables.volumes[&id], storage)?;
+        state.check_own_storage(&state.tables.volumes[&id], storage, self.request.min_copies)?;
         state.check_cold_class(&state.tables.volumes[&id], storage)?;
         let labels = changed_labels(&state.tables.volumes[&id].labels, &self.request.labels)?;
         if let Some(identity) = self.request.identity.as_deref().filter(|wanted| **wanted != state.identity(id)) {
@@ -64,7 +71,7 @@ impl Change for OnVolume<UpdateVolume> {
             state.update_volume(id, |volume| volume.failover = failover);
             state.tell(EventKind::Volume, &self.name, format!("has the failover policy '{policy}' now"));
         }
-        state.set_storage(id, storage);
+        state.set_storage(id, storage, self.request.min_copies);
         state.volume_info(id)
     }
 }
@@ -80,7 +87,7 @@ impl Change for OnSnapshot<UpdateVolume> {
         if self.request.identity.is_some() {
             return Err(invalid("the identifiers of a snapshot cannot be set"));
         }
-        if !self.request.storage().is_empty() {
+        if !self.request.storage().is_empty() || self.request.min_copies.is_some() {
             return Err(invalid("a snapshot has the class and copies of its volume: change them there"));
         }
         validate_label_changes(&self.request.labels)

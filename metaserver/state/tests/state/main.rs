@@ -37,6 +37,7 @@ mod plan;
 mod projects;
 mod properties;
 mod qos;
+mod quorums;
 mod random;
 mod random_packs;
 mod readers;

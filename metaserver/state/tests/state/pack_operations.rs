@@ -163,7 +163,7 @@ fn a_rebalance_moves_fragments_to_the_planned_disks_and_keeps_them_on_distinct_n
     for _ in 0..planned {
         let one = state.moves_under_way().next().cloned().expect("no planned move is skipped");
         assert_eq!(move_fragment(&mut state, "v", one.index, numbers[&one.replica]).disk, one.to);
-        assert_eq!(count_nodes(&chunk(&state, "v", one.index).pack.unwrap()), 6);
+        assert_eq!(fragment_nodes(&chunk(&state, "v", one.index).pack.unwrap()), 6);
     }
     assert_eq!(state.moves_under_way().count(), 0);
 }

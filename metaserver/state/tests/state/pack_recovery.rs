@@ -84,7 +84,7 @@ fn a_pack_returns_with_its_data_fragments_and_is_repaired() {
     let mut state = scene.assert_returns(&successor);
     open(&mut state, "v", 101).unwrap();
     [1, 0].into_iter().for_each(|number| assert_eq!(move_fragment(&mut state, "v", 0, number).number, number));
-    assert_eq!((count_nodes(&chunk(&state, "v", 0).pack.unwrap()), deletes(&state)), (6, [].into()));
+    assert_eq!((fragment_nodes(&chunk(&state, "v", 0).pack.unwrap()), deletes(&state)), (6, [].into()));
 }
 
 #[test]

@@ -51,6 +51,7 @@ impl Scene {
                 replicas: vec![one.place()],
                 pack: None,
                 retired: Vec::new(),
+                quorum: None,
             };
             self.world.hold(V, &fragment, 1);
         }

@@ -57,8 +57,10 @@ pub fn volume<'a>(state: &'a State, name: &str) -> &'a Volume {
     state.volume_ids().filter_map(|id| state.volume(id)).find(|volume| volume.name == name).expect("a volume")
 }
 
+/// As in the response to a gateway's request.
 pub fn chunk(state: &State, name: &str, index: u32) -> ChunkInfo {
-    volume(state, name).chunks[&index].info(index)
+    let (volume, chunk) = (volume(state, name), &volume(state, name).chunks[&index]);
+    ChunkInfo { quorum: state.records_quorums().then(|| volume.quorum_of(chunk)), ..chunk.info(index) }
 }
 
 pub fn reservation(state: &State, name: &str) -> Option<PackInfo> {
@@ -148,7 +150,7 @@ pub fn replica_ids(chunk: &ChunkInfo) -> BTreeSet<ReplicaId> {
     chunk.replicas.iter().map(|place| place.replica).collect()
 }
 
-pub fn count_nodes(pack: &PackInfo) -> usize {
+pub fn fragment_nodes(pack: &PackInfo) -> usize {
     pack.fragments.iter().map(|fragment| fragment.node).collect::<BTreeSet<_>>().len()
 }
 
@@ -165,7 +167,7 @@ fn a_commit_installs_the_pack_and_deletes_only_the_old_replicas() {
     let mut state = cold_cluster(7);
     let old = chunk(&state, "v", 0);
     let reserved = begin(&mut state, "v", 0);
-    assert_eq!((chunk(&state, "v", 0), count_nodes(&reserved), placed(&state)), (old.clone(), 6, 12));
+    assert_eq!((chunk(&state, "v", 0), fragment_nodes(&reserved), placed(&state)), (old.clone(), 6, 12));
     let new = commit(&mut state, "v", 0, &reserved);
     assert_eq!((new.chunk, new.config), (reserved.successor(), ConfigNo::FIRST_OF_SUCCESSOR));
     assert!(new.replicas.iter().map(|place| place.disk).eq(old.replicas.iter().map(|place| place.disk)));
@@ -298,7 +300,7 @@ fn a_move_replaces_one_fragment_once() {
     assert!(commit_move(&mut state, "v", 0, new).is_some());
     let old = std::mem::replace(&mut expected.fragments[2], new);
     assert_eq!(chunk(&state, "v", 0).pack.as_deref(), Some(&expected));
-    assert_eq!((deletes(&state), count_nodes(&expected)), ([dropped.replica, old.replica].into(), 6));
+    assert_eq!((deletes(&state), fragment_nodes(&expected)), ([dropped.replica, old.replica].into(), 6));
 }
 
 #[test]
@@ -338,7 +340,7 @@ fn a_node_with_several_disks_gets_one_fragment() {
     add_cold_volume(&mut state, "v");
     for round in 0..12 {
         let packed = pack(&mut state, "v", round % 2);
-        assert_eq!(count_nodes(&packed), 6);
+        assert_eq!(fragment_nodes(&packed), 6);
         for old in packed.fragments {
             let new = begin_move(&mut state, "v", round % 2, old.number);
             assert_eq!(new.ok().map(|new| new.node), Some(old.node).filter(|node| *node == NodeId(6)));
@@ -400,7 +402,7 @@ fn a_narrow_scatter_width_does_not_prevent_packs() {
     let mut state = cluster_in(&[None; 12]);
     state.apply(&ChangePlacement { scatter_width: Some(4), ..Default::default() }).unwrap();
     add_cold_volume(&mut state, "v");
-    (0..8).for_each(|_| assert_eq!(count_nodes(&pack(&mut state, "v", 0)), 6));
+    (0..8).for_each(|_| assert_eq!(fragment_nodes(&pack(&mut state, "v", 0)), 6));
 }
 
 fn most_in_a_zone(state: &State) -> usize {

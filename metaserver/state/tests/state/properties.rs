@@ -44,7 +44,8 @@ impl History {
 
     fn record_chunk(&mut self, chunk: &ChunkInfo) {
         // Fragments move, and retired replicas come and go, without a new config number.
-        let chunk = &ChunkInfo { pack: None, retired: Vec::new(), ..chunk.clone() };
+        // A map leaves the usual quorum out.
+        let chunk = &ChunkInfo { pack: None, retired: Vec::new(), quorum: None, ..chunk.clone() };
         let known = self.chunks.entry((chunk.chunk, chunk.config)).or_insert_with(|| chunk.clone());
         assert_eq!(known, chunk, "a chunk changed its place without a new number");
         for place in &chunk.replicas {

@@ -206,7 +206,7 @@ fn change_command() -> impl Strategy<Value = Command> {
     let remove = proptest::collection::btree_set(0..4u64, 0..3);
     let change = (0..6u32, 0..5u32, remove, 0..3u8).prop_map(|(index, back, remove, add)| {
         let remove = remove.into_iter().map(ReplicaId).collect();
-        ReplicaChange { index, config: ConfigNo(back), remove, add }
+        ReplicaChange { index, config: ConfigNo(back), remove, add, quorum: None }
     });
     (volume_name(), 0..4u32, proptest::collection::vec(change, 1..4), alive()).prop_map(
         |(name, back, changes, alive)| {
@@ -469,5 +469,6 @@ fn aim_change(change: ReplicaChange, state: &State, volume: VolumeId) -> Replica
         config: ConfigNo(chunk.config.0.saturating_sub(change.config.0 / 4)),
         remove: change.remove.iter().map(member).collect(),
         add: change.add,
+        quorum: None,
     }
 }

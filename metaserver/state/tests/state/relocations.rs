@@ -19,7 +19,7 @@ fn with_clone() -> State {
 
 fn pack(state: &mut State, index: u32) -> ChunkInfo {
     let pack = begin(state, "v", index);
-    commit(state, "v", index, &pack)
+    ChunkInfo { quorum: None, ..commit(state, "v", index, &pack) }
 }
 
 fn told(state: &State, node: u32) -> Vec<Option<ChunkInfo>> {
@@ -52,8 +52,8 @@ fn a_freed_chunk_and_a_new_copy_are_announced_too() {
     let mut state = with_clone();
     let (old, epoch) = (chunk(&state, "v", 0), volume(&state, "v").epoch);
     let remove: Vec<_> = old.replicas.iter().map(|place| place.replica).collect();
-    let add = ReplicaChange { index: 1, config: old.config, remove: vec![], add: 1 };
-    let changes = vec![ReplicaChange { index: 0, config: old.config, remove, add: 0 }, add];
+    let add = ReplicaChange { index: 1, config: old.config, remove: vec![], add: 1, quorum: None };
+    let changes = vec![ReplicaChange { index: 0, config: old.config, remove, add: 0, quorum: None }, add];
     let (request, alive) = (ChangeReplicas { epoch, changes }, everyone(&state));
     let free = levee_meta_state::Placing::new("v", request, alive);
     state.apply(&free).unwrap();

@@ -194,7 +194,8 @@ fn gateways_learn_of_copies_and_sets_follow_one_member_at_a_time() {
 fn further_copies_stop_at_the_warning_level_and_purge_no_trash() {
     let mut state = five_nodes();
     let epoch = set(&mut state, None, Some(4)).unwrap().epoch;
-    let changes = vec![ReplicaChange { index: 0, config: chunk(&state, 0).config, remove: vec![], add: 1 }];
+    let changes =
+        vec![ReplicaChange { index: 0, config: chunk(&state, 0).config, remove: vec![], add: 1, quorum: None }];
     let space = Some(FreeSpace { limits: vec![], filling: disks_of(&state, DiskClass::Ssd) });
     let (request, alive) = (ChangeReplicas { epoch, changes }, everyone(&state));
     let refused = state.apply(&Placing { name: "v".into(), request, alive, full: BTreeSet::new(), space }).unwrap();

@@ -75,6 +75,7 @@ fn setup(seed: u64) -> Setup {
     let nodes = rng.between(3, 7) as u32;
     Setup {
         nodes,
+        has_quorums: true,
         has_leader: true,
         domains: [Domains::None, Domains::Zones, Domains::Racks][rng.index(3)],
         cold: Some(PackCode { data: 2, parity: if nodes > 3 { rng.between(1, 2) as u8 } else { 1 } }),

@@ -39,6 +39,9 @@ pub struct SetVolume {
     pub name: String,
     #[command(flatten)]
     pub storage: Storage,
+    /// Copies that must be durable before a write is acknowledged [default: unchanged, or 2 after a single copy]
+    #[arg(long, value_parser = clap::value_parser!(u8).range(1..=5))]
+    pub min_copies: Option<u8>,
     /// The serial number that guests see, up to 20 characters; the volume must be detached
     #[arg(long)]
     pub serial: Option<String>,

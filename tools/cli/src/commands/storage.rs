@@ -5,17 +5,23 @@ use crate::errors::Usage;
 use crate::output::{Output, local};
 use anyhow::{Context, Result, ensure};
 use levee_api_client::MetaClient;
-use levee_host::settings::settings;
+use levee_host::settings::{min_copies_for, settings};
 use levee_proto::api::{DiskIdentity, StorageSettings, UpdateVolume, VolumeInfo, VolumeType};
 
 pub async fn set_volume(meta: &MetaClient, args: &SetVolume, out: &Output) -> Result<()> {
     let wanted @ StorageSettings { class, copies } = args.storage.settings();
     let identity = wanted_identity(meta, args).await?;
-    let is_empty = wanted.is_empty() && identity.is_none();
-    ensure!(!is_empty, Usage("nothing to change: give --class or --copies, or --serial or --wwid".into()));
-    let volume =
-        meta.update_volume(&args.name, &UpdateVolume { class, copies, identity, ..Default::default() }).await?;
-    out.result(&volume, || match volume.identity.as_deref().filter(|_| wanted.is_empty()) {
+    let (min_copies, keeps_storage) = (args.min_copies, wanted.is_empty() && args.min_copies.is_none());
+    copies.map(|copies| min_copies_for(copies, min_copies)).transpose()?;
+    let is_empty = keeps_storage && identity.is_none();
+    ensure!(
+        !is_empty,
+        Usage("nothing to change: give --class, --copies or --min-copies, or --serial or --wwid".into())
+    );
+    let volume = meta
+        .update_volume(&args.name, &UpdateVolume { class, copies, min_copies, identity, ..Default::default() })
+        .await?;
+    out.result(&volume, || match volume.identity.as_deref().filter(|_| keeps_storage) {
         Some(it) => format!("Volume {} has the serial number {} and the WWID {}.", volume.name, it.serial, it.wwid),
         None => describe(&volume),
     })
@@ -55,11 +61,16 @@ pub fn describe(volume: &VolumeInfo) -> String {
     if volume.storage_change.is_some() {
         text += &format!(" Its chunks follow in the background; `levee volume show {name}` has the progress.");
     }
-    if volume.copies == volume.min_copies {
-        text += "\nWrites need all of its copies, so they wait while one is unreachable.";
-    } else if volume.min_copies == 1 {
-        text += "\nIts min-copies stays 1, so it can be opened only while all of its copies are reachable.";
-    }
+    text += match (volume.copies, volume.min_copies) {
+        (2, 2) => {
+            "\nWrites go to both copies, or to one while the meta servers have recorded that the other is behind."
+        }
+        (copies, min_copies) if copies == min_copies => {
+            "\nWrites need all of its copies, so they wait while one is unreachable."
+        }
+        (_, 1) => "\nWith min-copies 1, it can be opened after a crash only while all of its copies are reachable.",
+        _ => "",
+    };
     text
 }
 

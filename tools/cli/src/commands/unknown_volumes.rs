@@ -39,7 +39,7 @@ pub async fn adopt(meta: &MetaClient, args: &Adoption, out: &Output) -> anyhow::
     let unknown = find(meta, id).await?;
     out.confirm(async {
         let (size, copies) = (show_size(size.unwrap_or(unknown.size)), copies.unwrap_or(unknown.copies));
-        let min_copies = min_copies.unwrap_or(copies.min(2));
+        let min_copies = min_copies.unwrap_or(levee_proto::api::default_min_copies(copies));
         Ok(format!(
             "This adopts volume {id} with size {size}, copies {copies} and min-copies {min_copies}, and drops its \
              snapshots. Disks do not record these settings, and wrong copies can lose its last writes. {CAVEATS}"

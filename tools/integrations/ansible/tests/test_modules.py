@@ -48,9 +48,10 @@ class Modules(unittest.TestCase):
         made = self.changes("volume", name="v", size="8M", copies=1, labels={"a": 1, "b": "x"}, protected=True)
         self.assertEqual((made["size"], made["copies"], made["labels"]), (8 << 20, 1, {"a": "1", "b": "x"}))
         self.changes("volume", name="v", size="16M", volume_type="slow", labels={"a": None, "c": "y"})
-        more = self.changes("volume", name="v", copies=2)
-        self.assertEqual((more["id"], more["copies"]), (made["id"], 2))
-        fixed = [("cannot", {"min_copies": 2}), ("cannot", {"encrypt": True})]
+        more = self.changes("volume", name="v", copies=2, min_copies=2)
+        self.assertEqual((more["id"], more["copies"], more["min_copies"]), (made["id"], 2, 2))
+        self.assertEqual(self.changes("volume", name="v", min_copies=1)["min_copies"], 1)
+        fixed = [("each write", {"min_copies": 3}), ("cannot", {"encrypt": True})]
         for words, change in [("shrunk", {"size": "8M"}), ("each write", {"copies": 0}), *fixed]:
             self.refuses(words, "volume", name="v", labels={"b": None}, **change)
         served = self.changes("volume", name="v", state="attached", node="node-1")

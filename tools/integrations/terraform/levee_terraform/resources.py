@@ -123,7 +123,7 @@ class Volume(Resource):
             Attribute("size", NUMBER, "Bytes, a multiple of 4096", required=True),
             Attribute("source", STRING, "VOLUME@NAME or IMAGE@image to clone", **FIXED),
             Attribute("copies", NUMBER, "Copies of every block", optional=True, computed=True),
-            Attribute("min_copies", NUMBER, "Copies that must be durable before a write is acknowledged", **FIXED),
+            Attribute("min_copies", NUMBER, "Copies that a write needs to be acknowledged", optional=True, computed=True),
             Attribute("encrypt", BOOL, "Whether it is encrypted", **FIXED),
             Attribute("volume_type", STRING, "The volume type, which sets I/O limits", optional=True, computed=True),
         ]
@@ -144,8 +144,8 @@ class Volume(Resource):
         is_replaced = any(a.requires_replace and a.name in ctx.changed_fields for a in self.get_schema().attributes)
         if not is_replaced and isinstance(planned["size"], int | float) and planned["size"] < current["size"]:
             ctx.diagnostics.add_error(f"the volume has {current['size']} bytes, and is never shrunk", path=["size"])
-        if not is_replaced and isinstance(planned["copies"], int | float) and planned["copies"] < current["min_copies"]:
-            least = current["min_copies"]
+        copies, least = planned["copies"], planned["min_copies"]
+        if not is_replaced and all(isinstance(it, int | float) for it in (copies, least)) and copies < least:
             ctx.diagnostics.add_error(f"the volume needs {least} copies for each write: keep as many", path=["copies"])
         if current["source"] is None and planned["source"] is not None:
             # The cluster forgets the source of a flattened clone, so an import would end in a replacement.
@@ -172,8 +172,8 @@ class Volume(Resource):
         for key, action in (("size", "resize"), ("volume_type", "retype")):
             if planned[key] != current[key]:
                 self.client.request("POST", f"{self.locate(current)}/{action}", {key: planned[key]})
-        if planned["copies"] != current["copies"]:
-            self.client.request("PATCH", self.locate(current), {"copies": planned["copies"]})
+        if changes := {key: planned[key] for key in ("copies", "min_copies") if planned[key] != current[key]}:
+            self.client.request("PATCH", self.locate(current), changes)
         super().change(current, planned)
 
     def import_(self, ctx, id):

@@ -22,7 +22,7 @@ impl Chunk {
 
     /// Begins a write: every live member owes it, the others miss it. Returns the former. The `bypassed` miss
     /// it, too, unless it cannot be acknowledged without them.
-    pub fn begin(&self, op: &Rc<WriteOp>, bypassed: Slots, min_copies: usize) -> Slots {
+    pub fn begin(&self, op: &Rc<WriteOp>, bypassed: Slots) -> Slots {
         let mut live = self.live_slots();
         let mut state = self.state_mut();
         debug_assert_eq!(state.stage, Stage::Served);
@@ -32,7 +32,7 @@ impl Chunk {
         }
         if !bypassed.is_empty() {
             let others: Slots = live.iter().filter(|slot| !bypassed.contains(*slot)).collect();
-            if state.nodes_of(others) >= min_copies && others.covers(state.attested) {
+            if state.is_quorum(others) && others.covers(state.attested) {
                 crate::reached!("write bypassed a disk in quarantine");
                 live = others;
             }
@@ -61,23 +61,24 @@ impl Chunk {
     }
 
     /// A member has a write durably. Returns whether with this one enough have.
-    pub fn acknowledge(&self, op: &WriteOp, slot: Slot, min_copies: usize) -> bool {
+    pub fn acknowledge(&self, op: &WriteOp, slot: Slot) -> bool {
         let mut state = self.state_mut();
         op.is_traceless.set(false);
         if !op.is_owed_by(slot) {
             return false;
         }
         op.acked.set(op.acked.get().with(slot));
+        let next = state.next;
         let member = &mut state[slot];
         member.bad.remove_range(op.blocks(), op.version);
-        member.acked = member.acked.max(op.seq);
+        member.note_write(op, next);
         if !op.answered.get() {
             // An unanswered write holds its blocks exclusively, so nothing newer exists: the member misses none of
             // them any more. (When all copies were away at once, this is what the others can copy from.)
             member.renew(op.blocks(), op.version);
         }
         member.overtake(op);
-        let now = !op.answered.get() && state.is_durable(op, min_copies);
+        let now = !op.answered.get() && state.is_durable(op);
         if now {
             op.answered.set(true);
         }
@@ -86,13 +87,12 @@ impl Chunk {
     }
 
     /// Whether every takeover of the chunk fences one of these members, whatever becomes of a pending change.
-    pub fn confirms_read(&self, accepted: Slots, min_copies: usize) -> bool {
+    pub fn confirms_read(&self, accepted: Slots) -> bool {
         let state = self.state.borrow();
         // A successor does not fence the members of a chunk that was freed or packed.
         let may_be_gone = self.closing.get() || self.swap.get() != Swap::None || state.stage == Stage::Freed;
-        let needed = min_copies - usize::from(crate::mutant!("a read is confirmed by one copy too few"));
-        accepted.len() >= needed
-            && state.nodes_of(accepted) >= needed
+        let is_lax = crate::mutant!("a read is confirmed by one copy too few") && state.is_almost_quorum(accepted);
+        (state.is_quorum(accepted) || is_lax)
             && (accepted.covers(state.attested) || crate::mutant!("attested copies need not confirm a read"))
             && (!may_be_gone || crate::mutant!("a closed chunk confirms reads"))
     }

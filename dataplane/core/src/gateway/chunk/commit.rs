@@ -25,12 +25,10 @@ impl Chunk {
         if !self.is_served() || !self.is_healthy() {
             return None;
         }
-        let state = self.state.borrow();
-        let next = state.open.iter().next().map_or(state.next, |op| op.seq.counter());
         // What older epochs left is part of what was adopted. Without a write in this one, members hold nothing so
         // high.
-        let point = Seq::new(epoch, next - 1);
-        (next > 1 && self.is_news(point)).then_some(point)
+        let point = self.held_up_to(epoch);
+        (point.counter() > 0 && self.is_news(point)).then_some(point)
     }
 
     /// The same for a chunk that was not written to in this epoch. `held`: the lowest of the largest seqs that its
@@ -38,6 +36,18 @@ impl Chunk {
     pub fn unwritten_commit_point(&self, held: impl FnOnce() -> Option<Seq>) -> Option<Seq> {
         let is_unwritten = self.is_served() && self.is_healthy() && self.state.borrow().next == 1;
         is_unwritten.then(held).flatten().filter(|point| self.is_news(*point))
+    }
+
+    /// The seq up to which no write is open: each was acknowledged, and every member has it or is noted to miss it.
+    pub fn held_up_to(&self, epoch: Epoch) -> Seq {
+        let state = self.state.borrow();
+        Seq::new(epoch, state.open.iter().next().map_or(state.next, |op| op.seq.counter()) - 1)
+    }
+
+    /// A seq of this epoch below which the largest seq of no member can fall. An open write may turn out void.
+    pub fn held_by_all(&self, epoch: Epoch) -> Option<Seq> {
+        let acked = self.state.borrow().present().map(|(_, m)| m.acked).min()?;
+        Some(acked.min(self.held_up_to(epoch))).filter(|seq| seq.counter() > 0)
     }
 
     fn is_news(&self, point: Seq) -> bool {

@@ -30,7 +30,7 @@ impl Chunk {
         let is_behind = marks.set(Mark::Behind, is_served && !self.is_healthy());
         let is_short = marks.set(Mark::Short, is_served && self.is_short(context.copies));
         if marks.set(Mark::Degraded, is_behind || is_short) {
-            marks.set(Mark::Unwritable, self.live_members() < context.min_copies);
+            marks.set(Mark::Unwritable, !self.is_quorum(self.live_slots()));
             for (count, mark) in [Mark::NoCopy, Mark::OneCopy, Mark::TwoCopies].into_iter().enumerate() {
                 marks.set(mark, is_short && self.current_members() == count);
             }
@@ -41,10 +41,10 @@ impl Chunk {
         marks.set(Mark::CommitDue, self.commit_point(context.epoch).is_some());
         let VersionContext { frozen, pending, pruning } = context.versions;
         let Some((number, is_asked)) = pruning else { return };
-        if marks.set(Mark::Unsealed, self.sealed_members(frozen) < self.copies()) {
+        if marks.set(Mark::Unsealed, self.sealed_members(frozen).len() < self.copies()) {
             marks.set(Mark::Sealable, !self.to_seal(frozen).is_empty());
         }
-        marks.set(Mark::DelaysSnapshot, self.sealed_members(pending) < context.min_copies);
+        marks.set(Mark::DelaysSnapshot, !self.is_quorum(self.sealed_members(pending)));
         if marks.set(Mark::PruneDue, self.is_prune_due(number, is_asked)) {
             marks.set(Mark::Prunable, self.is_served() && self.is_healthy());
         }
@@ -54,6 +54,9 @@ impl Chunk {
         marks.leaving = if leaving.is_empty() { 0 } else { self.leaving(leaving) as u32 };
         let is_wrong = self.copies() != context.copies || self.state.borrow().shares_a_node();
         marks.set(Mark::Misplaced, marks.leaving > 0 || is_wrong);
+        if marks.set(Mark::QuorumDue, context.durability.is_some_and(|it| self.is_quorum_due(it, leaving))) {
+            marks.set(Mark::QuorumAwaited, marks.has(Mark::Active));
+        }
         marks.set(Mark::Surplus, self.copies() > context.copies);
         if marks.set(Mark::Retired, self.retired.borrow().is_some()) {
             marks.set(Mark::Refilled, self.is_refilled(leaving));
@@ -64,7 +67,7 @@ impl Chunk {
     fn mark_disks(&self, marks: &mut Marks, context: &Context) {
         let is_decided = !marks.has(Mark::InDoubt);
         for (slot, member) in self.state.borrow().present() {
-            let is_needed = is_decided && self.needs(slot, context.min_copies, &[]);
+            let is_needed = is_decided && self.needs(slot, context.durability.is_some_and(|it| it.is_pair), &[]);
             let is_behind = is_decided && !member.is_good();
             let all = [(DiskMark::InDoubt, !is_decided), (DiskMark::Behind, is_behind), (DiskMark::Needed, is_needed)];
             marks.add_disk(member.place.disk, &all);

@@ -1,5 +1,6 @@
 //! The conditions of a chunk that background tasks and reports look for.
 
+use super::quorum::Durability;
 use levee_buffer::List;
 use levee_proto::{DiskId, Epoch, Version};
 
@@ -50,6 +51,10 @@ pub enum Mark {
     Zeroed,
     /// Guests have used it lately.
     Active,
+    /// It should have another write quorum.
+    QuorumDue,
+    /// The same, and guests have used it lately.
+    QuorumAwaited,
 }
 
 /// The condition of a chunk's member or fragment on one disk.
@@ -66,7 +71,7 @@ pub enum DiskMark {
 }
 
 impl Mark {
-    pub(super) const COUNT: usize = Mark::Active as usize + 1;
+    pub(super) const COUNT: usize = Mark::QuorumAwaited as usize + 1;
 
     /// Whether it depends on [`Context::versions`].
     pub fn is_of_versions(self) -> bool {
@@ -83,7 +88,8 @@ impl DiskMark {
 pub struct Context {
     pub epoch: Epoch,
     pub copies: usize,
-    pub min_copies: usize,
+    /// None: quorums cannot change.
+    pub durability: Option<Durability>,
     pub versions: VersionContext,
 }
 

@@ -1,6 +1,7 @@
 //! One member of a chunk: a replica as the gateway knows it.
 
 use super::entry_set::EntrySet;
+use super::late::LateEntries;
 use super::missing::{Entries, Missing, Replica, Sync};
 use super::write_op::WriteOp;
 use super::writes::Writes;
@@ -22,6 +23,7 @@ pub struct Found {
     pub damaged: bool,
     /// The largest seq that it holds.
     pub max_seq: Seq,
+    pub commit: Seq,
     pub sealed: Version,
 }
 
@@ -39,8 +41,11 @@ pub struct Member {
     /// Entries that it holds and could not read when it was last asked. It may miss them as well, to be sent them
     /// again.
     pub(super) bad: EntrySet,
-    /// The largest seq that it acknowledged in this epoch.
+    /// The largest seq of this epoch that it acknowledged, in a write or a repair.
     pub(super) acked: Seq,
+    /// The last commit point that it acknowledged.
+    pub(super) committed: Seq,
+    pub(super) late: Option<Box<LateEntries>>,
     /// It holds everything that was ever written at versions up to this one, and knows that.
     pub(super) sealed: Version,
     /// Writes sent in this session that it has not acknowledged.
@@ -60,6 +65,8 @@ impl Member {
             sync: Sync::Behind(missing),
             bad: EntrySet::default(),
             acked: Seq::ZERO,
+            committed: Seq::ZERO,
+            late: None,
             sealed: Version(0),
             owes: Writes::default(),
             overtaken: BTreeMap::new(),
@@ -155,18 +162,20 @@ impl Member {
             Some(_) => Replica::Readable,
         };
         let had_adopted = !missing.is_unknown() && !missing.to_adopt;
+        let lacks_late = self.late.as_ref().is_some_and(|late| late.are_lost);
+        let lacks_repair = |f: Found| lacks_late || f.commit < self.committed;
         let is_lost = match found {
             None => self.made || !is_new,
             // If it had adopted the epoch, and has not: whatever happened there, its entries are not what they were.
             // Nor are they if it lacks what it acknowledged: a rotted last batch of its log looks like one that was
             // torn by a crash.
-            Some(f) => f.damaged || f.max_seq < self.acked || (!f.adopted && had_adopted),
+            Some(f) => f.damaged || f.max_seq < self.acked || lacks_repair(f) || (!f.adopted && had_adopted),
         };
         let is_lost = is_lost && !crate::mutant!("what a copy lost is not compared");
         if is_lost {
             crate::reached!("member came back without what it had");
             missing.lose_entries(self.made);
-            self.acked = Seq::ZERO;
+            (self.acked, self.committed, self.late) = (Seq::ZERO, Seq::ZERO, None);
         } else if !missing.is_unknown() {
             missing.to_adopt = found.is_some_and(|f| !f.adopted);
         }

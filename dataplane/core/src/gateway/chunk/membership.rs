@@ -3,19 +3,19 @@
 use super::entry_set::EntrySet;
 use super::member::Member;
 use super::missing::{Missing, Replica, Step, Sync};
-use super::slots::Slot;
+use super::slots::{Slot, Slots};
 use super::{Chunk, Found, Stage};
 use levee_proto::{DiskId, Seq, Version};
 use std::ops::Range;
 
 impl Chunk {
     /// Serves the chunk once enough members are current.
-    pub fn serve_if_adopted(&self, min_copies: usize) {
+    pub fn serve_if_adopted(&self) {
         {
             let mut state = self.state_mut();
-            let current = state.present().filter(|(_, m)| m.is_current()).map(|(slot, _)| slot).collect();
-            let needed = if crate::mutant!("served before enough have adopted") { 1 } else { min_copies };
-            if state.stage == Stage::Adopting && state.nodes_of(current) >= needed {
+            let current = state.members_with(Member::is_current);
+            let is_lax = crate::mutant!("served before enough have adopted") && !current.is_empty();
+            if state.stage == Stage::Adopting && (state.is_quorum(current) || is_lax) {
                 state.stage = Stage::Served;
             }
         }
@@ -23,16 +23,16 @@ impl Chunk {
     }
 
     /// Whether a chunk that is decided cannot do without the member: the others are too few, or may lack what this one
-    /// has, or writes wait for it. Members on `slow` disks are no substitute.
-    pub fn needs(&self, slot: Slot, min_copies: usize, slow: &[DiskId]) -> bool {
+    /// has, or writes wait for it. Members on `slow` disks are no substitute. `is_pair`: any one is.
+    pub fn needs(&self, slot: Slot, is_pair: bool, slow: &[DiskId]) -> bool {
         let state = self.state.borrow();
         let is_served = state.stage == Stage::Served;
         // One that still misses entries may have no other source than this member.
         let is_filled = |m: &Member| m.missing().is_none_or(|it| !it.is_unknown() && it.doubtful().is_empty());
         let only_adopts = |m: &Member| !is_served && (is_filled(m) || crate::mutant!("the only source is evicted"));
         let others = state.present().filter(|(s, m)| *s != slot && m.live && (m.is_current() || only_adopts(m)));
-        let others = others.filter(|(_, m)| !slow.contains(&m.place.disk));
-        state.nodes_of(others.map(|(s, _)| s).collect()) < min_copies || state.attested.contains(slot)
+        let others: Slots = others.filter(|(_, m)| !slow.contains(&m.place.disk)).map(|(s, _)| s).collect();
+        !(state.is_quorum(others) || (is_pair && !others.is_empty())) || state.attested.contains(slot)
     }
 
     /// The disk is lost: its member is sent no writes, and misses what it owes.
@@ -111,12 +111,14 @@ impl Chunk {
             && done
         {
             missing.adopted();
+            member.late = None;
             member.become_current();
         }
     }
 
     /// A member that takes its steps alone has adopted this epoch. False if it misses nothing.
     pub fn adopted_alone(&self, slot: Slot) -> bool {
+        self.state_mut()[slot].late = None;
         self.update_missing(slot, Missing::adopted)
     }
 
@@ -175,15 +177,23 @@ impl Chunk {
         member.is_current()
     }
 
-    /// The member differs from the others, nobody knows in what: it is treated as if it had lost entries.
-    pub fn compare_again(&self, slot: Slot) {
-        {
-            let mut state = self.state_mut();
-            state[slot].acked = Seq::ZERO;
-            state[slot].fall_behind().damage();
-            state.forget_acks(slot);
+    /// The member's entries were compared only above this commit point. Zero: the rest was checked, too.
+    pub fn set_unchecked(&self, slot: Slot, up_to: Seq) -> bool {
+        self.update_missing(slot, |missing| missing.unchecked = up_to)
+    }
+
+    pub fn unchecked(&self, slot: Slot) -> Seq {
+        self.state.borrow()[slot].missing().map_or(Seq::ZERO, |missing| missing.unchecked)
+    }
+
+    /// The member lacks an entry that `holder` has listed. Returns whether it is to be sent it.
+    pub fn mark_lacking(&self, slot: Slot, holder: Slot, (block, version): (u32, Version)) -> bool {
+        let mut state = self.state_mut();
+        let is_news = state[slot].holds_entry(block, version) && state[holder].holds_entry(block, version);
+        if is_news {
+            state[slot].miss(block..block + 1, version);
         }
-        self.changed.notify();
+        is_news
     }
 
     /// Changes what a member is known to miss. False if it misses nothing.

@@ -1,7 +1,7 @@
 //! What a member that is behind misses, and what has to be done next to bring it up to date.
 
 use super::entry_set::EntrySet;
-use levee_proto::Version;
+use levee_proto::{Seq, Version};
 use std::ops::Range;
 
 /// How up to date a member is.
@@ -44,6 +44,8 @@ pub enum Step {
     Create,
     Compare,
     Copy,
+    /// Make sure that it does not differ below the commit point.
+    Check,
     Adopt,
     Finish,
 }
@@ -59,6 +61,8 @@ pub struct Missing {
     pub(super) dirty: EntrySet,
     /// Entries being sent right now: dirty again if that fails.
     pub(super) sending: EntrySet,
+    /// The comparison has left out the entries up to this commit point.
+    pub(super) unchecked: Seq,
 }
 
 impl Missing {
@@ -88,6 +92,7 @@ impl Missing {
             Missing { replica: Replica::ToCreate, .. } => Step::Create,
             Missing { entries: Entries::Unknown { .. }, .. } => Step::Compare,
             Missing { dirty, .. } if !dirty.is_empty() => Step::Copy,
+            Missing { unchecked, .. } if *unchecked > Seq::ZERO => Step::Check,
             Missing { to_adopt: true, .. } => Step::Adopt,
             _ => Step::Finish,
         }
@@ -118,14 +123,6 @@ impl Missing {
         let is_damaged = is_damaged || self.is_damaged();
         self.entries = Entries::Unknown { is_damaged, renewed: EntrySet::default() };
         self.to_adopt = true;
-    }
-
-    /// The replica differs from the others, nobody knows in what.
-    pub(super) fn damage(&mut self) {
-        match &mut self.entries {
-            Entries::Unknown { is_damaged, .. } => *is_damaged = true,
-            Entries::Known => self.entries = Entries::Unknown { is_damaged: true, renewed: EntrySet::default() },
-        }
     }
 
     pub(super) fn adopted(&mut self) {

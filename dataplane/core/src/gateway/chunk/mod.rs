@@ -12,6 +12,7 @@ mod census;
 mod changes;
 mod commit;
 mod entry_set;
+mod late;
 mod leaving;
 mod load;
 mod locks;
@@ -26,6 +27,7 @@ mod positions;
 mod presence;
 mod progress;
 mod prune;
+mod quorum;
 mod replica_set;
 mod retired;
 mod round_trip;
@@ -42,6 +44,7 @@ mod write_op;
 mod writes;
 
 pub use census::Census;
+pub use late::has_kept;
 pub use leaving::Leaving;
 pub use locks::{Held, Mode};
 pub use marks::{Context, DiskMark, Mark, VersionContext};
@@ -51,6 +54,7 @@ pub use newest::{distinct_readings, read_alike};
 pub use pack::{Pack, Swap, are_seen};
 pub use positions::Positions;
 pub use progress::Retired;
+pub use quorum::Durability;
 pub use replica_set::Plan;
 pub use round_trip::RoundTrip;
 pub use slots::{Slot, Slots};
@@ -64,7 +68,7 @@ pub use write_op::{Caller, Payload, Waiter, WriteOp};
 use crate::probe::Counted;
 use crate::sync::Event;
 use changes::Changes;
-use levee_proto::api::{ChunkInfo, ReplicaPlace};
+use levee_proto::api::{ChunkInfo, ReplicaPlace, WriteQuorum};
 use levee_proto::wire::Digest;
 use levee_proto::{ChunkId, ConfigNo, DiskId, Epoch, Version};
 use locks::RangeLocks;
@@ -95,6 +99,8 @@ pub struct Chunk {
     pub agreed: Cell<Option<(Epoch, Digest)>>,
     /// A reconciliation changed members, which may have failed: what they said when they were fenced is outdated.
     pub touched: Cell<bool>,
+    /// Members differed after a reconciliation of the entries above their commit points.
+    pub differs_below_commit: Cell<bool>,
     /// Entries that members hold and cannot read, found while the chunk was in doubt.
     pub unreadable: RefCell<BTreeMap<(u32, Version), Slots>>,
     /// A task retries the entries that members have failed to read.
@@ -132,7 +138,13 @@ impl Chunk {
     /// A chunk as the meta server describes it. `is_new`: allocated in this epoch, so that nothing of it is in doubt,
     /// and a replica misses exactly the writes that we know it to miss. `locks`: the order at its position.
     /// `changes`: is told whenever the chunk changes.
-    pub fn new(info: &ChunkInfo, is_new: bool, locks: Rc<RangeLocks>, changes: Rc<Changes>) -> Rc<Chunk> {
+    pub fn new(
+        info: &ChunkInfo,
+        quorum: WriteQuorum,
+        is_new: bool,
+        locks: Rc<RangeLocks>,
+        changes: Rc<Changes>,
+    ) -> Rc<Chunk> {
         let missing = || if is_new { Missing::creation() } else { Missing::unknown() };
         let members = info.replicas.iter().map(|place| Member::new(*place, missing())).collect();
         let stage = if is_new { Stage::Adopting } else { Stage::InDoubt };
@@ -142,12 +154,13 @@ impl Chunk {
             id: info.chunk,
             index: info.index,
             is_new,
-            state: Counted(RefCell::new(State::new(stage, info.config, members))),
+            state: Counted(RefCell::new(State::new(stage, info.config, quorum, members))),
             changes,
             marks: RefCell::default(),
             retired: RefCell::default(),
             agreed: Cell::new(None),
             touched: Cell::new(false),
+            differs_below_commit: Cell::new(false),
             unreadable: RefCell::default(),
             is_retrying: Cell::new(false),
             is_retry_due: Cell::new(false),
@@ -252,11 +265,6 @@ impl Chunk {
     /// Number of present members.
     pub fn copies(&self) -> usize {
         self.state.borrow().present().count()
-    }
-
-    /// Number of members that can be written to.
-    pub fn live_members(&self) -> usize {
-        self.live_slots().len()
     }
 
     /// The members that can be written to.

@@ -9,7 +9,7 @@ use super::surplus::Topology;
 use super::wish::{Wish, wish};
 use super::write_op::WriteOp;
 use super::{Chunk, Stage};
-use levee_proto::api::{ChunkInfo, ReplicaChange, ReplicaPlace};
+use levee_proto::api::{ChunkInfo, ReplicaChange, ReplicaPlace, WriteQuorum};
 use levee_proto::{ConfigNo, DiskId, ReplicaId};
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -26,12 +26,14 @@ pub struct Plan {
     pub attest: Slots,
     pub remove: Vec<ReplicaId>,
     pub add: u8,
+    pub quorum: Option<WriteQuorum>,
 }
 
 impl Plan {
     /// What the meta server is asked for.
     pub fn request(&self) -> ReplicaChange {
-        ReplicaChange { index: self.chunk.index, config: self.config, remove: self.remove.clone(), add: self.add }
+        let Plan { ref chunk, config, ref remove, add, quorum, .. } = *self;
+        ReplicaChange { index: chunk.index, config, remove: remove.clone(), add, quorum }
     }
 }
 
@@ -54,14 +56,22 @@ impl Chunk {
         if attest.is_empty() || !attest.iter().all(|slot| state[slot].is_good()) {
             return None;
         }
+        // Its quorum has to change first.
+        let keeps_quorum = match state.quorum {
+            WriteQuorum::Any(nodes) => state.present().count() - go.len() + usize::from(add) >= nodes.into(),
+            WriteQuorum::Only(_) => !state.is_quorum(go),
+        };
+        if !keeps_quorum {
+            return None;
+        }
         let remove = go.iter().map(|slot| state[slot].place.replica).collect();
-        Some(Plan { chunk: self.clone(), config: state.config, attest, remove, add })
+        Some(Plan { chunk: self.clone(), config: state.config, attest, remove, add, quorum: None })
     }
 
     /// That all members leave.
     pub fn freeing(&self) -> ReplicaChange {
         let remove = self.members().into_iter().map(|(_, place)| place.replica).collect();
-        ReplicaChange { index: self.index, config: self.config(), remove, add: 0 }
+        ReplicaChange { index: self.index, config: self.config(), remove, add: 0, quorum: None }
     }
 
     /// Number of members and fragments that are to be put elsewhere.
@@ -96,10 +106,10 @@ impl Chunk {
     }
 
     /// The set is not being changed any more. Notes and returns the writes that the guest may be told of now.
-    pub fn end_attest(&self, min_copies: usize) -> Vec<Rc<WriteOp>> {
+    pub fn end_attest(&self) -> Vec<Rc<WriteOp>> {
         let mut state = self.state_mut();
         state.attested = Slots::NONE;
-        let is_ready = |op: &&Rc<WriteOp>| !op.is_answered() && state.is_durable(op, min_copies);
+        let is_ready = |op: &&Rc<WriteOp>| !op.is_answered() && state.is_durable(op);
         let durable: Vec<_> = state.open.iter().filter(is_ready).cloned().collect();
         for op in &durable {
             op.answered.set(true);
@@ -201,8 +211,9 @@ mod tests {
             replicas,
             pack: None,
             retired: Vec::new(),
+            quorum: None,
         };
-        Chunk::new(&info, true, Rc::default(), Rc::default())
+        Chunk::new(&info, WriteQuorum::Any(2), true, Rc::default(), Rc::default())
     }
 
     /// Its replica may be made while it is removed.
@@ -212,7 +223,7 @@ mod tests {
         chunk.state_mut().stage = Stage::Served;
         let seq = chunk.next_seq(Epoch(1));
         let op = Rc::new(WriteOp::new(seq, Version::FIRST, 0..1, Payload::zeros(), None));
-        chunk.begin(&op, Slots::NONE, 2);
+        chunk.begin(&op, Slots::NONE);
         chunk.state_mut().remove_member(Slot::new(2), Duration::ZERO);
         assert!(chunk.owe_open(Slot::new(2)).is_empty() && !op.is_owed_by(Slot::new(2)));
         assert!(!chunk.owe_open(Slot::new(1)).is_empty(), "the others are");
@@ -225,11 +236,11 @@ mod tests {
         let op = Rc::new(WriteOp::new(chunk.next_seq(Epoch(1)), Version::FIRST, 0..1, Payload::zeros(), None));
         chunk.state_mut().open.insert(&op);
         (0..3).for_each(|n| chunk.state_mut().owe(Slot::new(n), &op));
-        assert_eq!([0, 1].map(|n| chunk.acknowledge(&op, Slot::new(n), 2)), [false, true]);
+        assert_eq!([0, 1].map(|n| chunk.acknowledge(&op, Slot::new(n))), [false, true]);
         chunk.state_mut().add_member(place(3), Duration::ZERO);
         chunk.created(newcomer, false);
         assert_eq!(chunk.owe_open(newcomer).len(), 1);
-        chunk.acknowledge(&op, newcomer, 2);
+        chunk.acknowledge(&op, newcomer);
         let doubtful = chunk.look(newcomer, |m| m.missing().unwrap().doubtful());
         assert!(doubtful.contains(0, Version::FIRST));
     }
@@ -242,7 +253,7 @@ mod tests {
         let seq = chunk.next_seq(Epoch(1));
         let op = Rc::new(WriteOp::new(seq, Version::FIRST, 0..1, Payload::zeros(), None));
         (0..4).for_each(|n| chunk.state_mut().owe(Slot::new(n), &op));
-        let enough = [2, 3, 0].map(|n| chunk.acknowledge(&op, Slot::new(n), 2));
+        let enough = [2, 3, 0].map(|n| chunk.acknowledge(&op, Slot::new(n)));
         assert_eq!(enough, [false, false, true]);
     }
 

@@ -1,6 +1,6 @@
 //! Which members are sealed: known to hold everything that was ever written at versions up to one.
 
-use super::{Chunk, Slot, Stage, Swap};
+use super::{Chunk, Slot, Slots, Stage, Swap};
 use levee_proto::api::ReplicaPlace;
 use levee_proto::{ReplicaId, Version};
 
@@ -33,12 +33,12 @@ impl Chunk {
         }
     }
 
-    /// Number of members that are sealed at a version.
-    pub fn sealed_members(&self, version: Version) -> usize {
+    /// The members that are sealed at a version.
+    pub fn sealed_members(&self, version: Version) -> Slots {
         // Its successor may have to be sealed instead.
         if self.swap.get() == Swap::Pending && !crate::mutant!("a chunk is sealed while it is replaced") {
-            return 0;
+            return Slots::NONE;
         }
-        self.state.borrow().present().filter(|(_, m)| m.sealed >= version).count()
+        self.state.borrow().members_with(|m| m.sealed >= version)
     }
 }

@@ -65,7 +65,7 @@ impl Slots {
         self.0 & others.0 != 0
     }
 
-    pub fn iter(self) -> impl Iterator<Item = Slot> {
+    pub fn iter(self) -> impl Iterator<Item = Slot> + Clone {
         let mut left = self.0;
         std::iter::from_fn(move || {
             let next = (left != 0).then(|| Slot(left.trailing_zeros() as u8));

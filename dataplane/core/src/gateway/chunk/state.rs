@@ -5,6 +5,7 @@ use super::slots::{Slot, Slots};
 use super::write_op::WriteOp;
 use super::writes::Writes;
 use levee_proto::ConfigNo;
+use levee_proto::api::{WriteQuorum, count_nodes};
 use std::ops::{Index, IndexMut};
 use std::rc::Rc;
 
@@ -13,7 +14,7 @@ use std::rc::Rc;
 pub enum Stage {
     /// Nothing of it is decided in this epoch.
     InDoubt,
-    /// Its state is decided, and at least `min_copies` members durably hold it; fewer are known to have adopted it.
+    /// Its state is decided, and members durably hold it; those known to have adopted it do not meet its quorum.
     Adopting,
     /// Reads and writes are served.
     Served,
@@ -25,6 +26,8 @@ pub struct State {
     pub(super) stage: Stage,
     /// Number of the replica set.
     pub(super) config: ConfigNo,
+    /// As the meta servers have recorded it with that number.
+    pub(super) quorum: WriteQuorum,
     /// Counter of the next write's seq.
     pub(super) next: u64,
     /// By slot; those that are gone included.
@@ -50,8 +53,8 @@ impl IndexMut<Slot> for State {
 }
 
 impl State {
-    pub(super) fn new(stage: Stage, config: ConfigNo, members: Vec<Member>) -> State {
-        State { stage, config, next: 1, members, attested: Slots::NONE, open: Writes::default() }
+    pub(super) fn new(stage: Stage, config: ConfigNo, quorum: WriteQuorum, members: Vec<Member>) -> State {
+        State { stage, config, quorum, next: 1, members, attested: Slots::NONE, open: Writes::default() }
     }
 
     /// All members, those that are gone included.
@@ -66,8 +69,22 @@ impl State {
     /// On how many nodes these members are. While a replica is moved from one disk of a node to another, a chunk has
     /// two there: they are lost, or away, together, and count as one wherever copies are counted.
     pub(super) fn nodes_of(&self, slots: Slots) -> usize {
-        let node = |slot: Slot| self[slot].place.node;
-        slots.iter().filter(|slot| !slots.iter().any(|other| other < *slot && node(other) == node(*slot))).count()
+        count_nodes(slots.iter().map(|slot| self[slot].place))
+    }
+
+    /// Whether these members are enough to acknowledge a write.
+    #[inline]
+    pub(super) fn is_quorum(&self, slots: Slots) -> bool {
+        slots.len() >= self.quorum.size().into() && self.quorum.is_met_by(slots.iter().map(|slot| self[slot].place))
+    }
+
+    /// For mutants: whether they would be enough with one more.
+    pub(super) fn is_almost_quorum(&self, slots: Slots) -> bool {
+        self.present().any(|(other, _)| self.is_quorum(slots.with(other)))
+    }
+
+    pub(super) fn members_with(&self, is_wanted: impl Fn(&Member) -> bool) -> Slots {
+        self.present().filter(|(_, m)| is_wanted(m)).map(|(slot, _)| slot).collect()
     }
 
     /// Whether two members are on one node.
@@ -77,9 +94,9 @@ impl State {
     }
 
     /// Whether the guest may be told that the write is durable.
-    pub(super) fn is_durable(&self, op: &WriteOp, min_copies: usize) -> bool {
+    pub(super) fn is_durable(&self, op: &WriteOp) -> bool {
         let acked = op.acked.get();
-        self.nodes_of(acked) + usize::from(crate::mutant!("acknowledged by one copy too few")) >= min_copies
+        (self.is_quorum(acked) || (crate::mutant!("acknowledged by one copy too few") && self.is_almost_quorum(acked)))
             && (acked.covers(self.attested) || crate::mutant!("attested copies not waited for"))
     }
 

@@ -101,8 +101,9 @@ mod tests {
             replicas,
             pack: None,
             retired: Vec::new(),
+            quorum: None,
         };
-        let chunk = Chunk::new(&info, true, Rc::default(), Rc::default());
+        let chunk = Chunk::new(&info, levee_proto::api::WriteQuorum::Any(1), true, Rc::default(), Rc::default());
         chunk.state_mut().stage = Stage::Served;
         chunk.state_mut().members.iter_mut().for_each(|m| (m.live, m.sync) = (true, Sync::Current));
         chunk

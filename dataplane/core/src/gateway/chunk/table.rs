@@ -9,8 +9,8 @@ use super::marks::{Context, Mark, Marks};
 use super::positions::Positions;
 use crate::probe;
 use crate::sync::Event;
-use levee_proto::api::ChunkInfo;
-use levee_proto::{DiskId, Version};
+use levee_proto::api::{ChunkInfo, WriteQuorum};
+use levee_proto::{DiskId, ReplicaId, Version};
 use std::cell::{Cell, Ref, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -28,6 +28,8 @@ pub struct ChunkTable {
     /// With which the census was taken.
     context: Cell<Option<Context>>,
     orders: Orders,
+    /// The largest id of any member so far.
+    pub last_replica: Cell<ReplicaId>,
     /// Allocated in this epoch; their replicas are yet to be created.
     new: RefCell<Vec<Rc<Chunk>>>,
     /// There are such chunks.
@@ -145,8 +147,9 @@ impl ChunkTable {
     }
 
     /// Takes in a chunk as the meta server describes it; `is_new`: it was just allocated. `head`: the volume's version.
-    pub fn add(&self, info: &ChunkInfo, is_new: bool, head: Version) -> Rc<Chunk> {
-        let chunk = Chunk::new(info, is_new, self.orders.at(info.index), self.changes.clone());
+    pub fn add(&self, info: &ChunkInfo, quorum: WriteQuorum, is_new: bool, head: Version) -> Rc<Chunk> {
+        self.note_replicas(info);
+        let chunk = Chunk::new(info, quorum, is_new, self.orders.at(info.index), self.changes.clone());
         chunk.newest.set(head);
         {
             let (mut chunks, index) = (self.by_index.borrow_mut(), info.index as usize);
@@ -162,6 +165,10 @@ impl ChunkTable {
             self.allocated.notify();
         }
         chunk
+    }
+
+    pub fn note_replicas(&self, info: &ChunkInfo) {
+        self.last_replica.update(|last| info.replicas.iter().map(|place| place.replica).fold(last, ReplicaId::max));
     }
 
     /// Chunks whose replicas are to be created. Each is returned once.

@@ -7,7 +7,6 @@
 //! old copy may become readable again. A newcomer leaves if it never got the entry, and otherwise stays beside it.
 
 use super::leaving::Leaving;
-use super::member::Member;
 use super::slots::Slots;
 use super::state::State;
 use super::surplus::{Topology, is_of_no_use, may_be_needed, newest, spare};
@@ -34,15 +33,15 @@ pub(super) fn wish(
         Wish { go, add: copies.saturating_sub(attest.len()) as u8, attest }
     };
     let present = state.present().count();
-    let dead = members(state, |m| leaving.is_dead(&m.place));
+    let dead = state.members_with(|m| leaving.is_dead(&m.place));
     let puts_off = state.lacks_an_entry(leaving) && !crate::mutant!("a move gives a block up");
     let moving =
-        members(state, |m| if puts_off { !leaving.is_in_service(&m.place) } else { leaving.contains(&m.place) });
+        state.members_with(|m| if puts_off { !leaving.is_in_service(&m.place) } else { leaving.contains(&m.place) });
     // Two members stay on one node if a move between its disks is cancelled, and another member dies.
     if moving.is_empty() && present == copies && !state.shares_a_node() {
         return None;
     }
-    let stuck = members(state, |m| !m.is_good() && full.contains(&m.place.disk) && !leaving.is_dead(&m.place));
+    let stuck = state.members_with(|m| !m.is_good() && full.contains(&m.place.disk) && !leaving.is_dead(&m.place));
     if !dead.is_empty() && stuck.is_empty() {
         return Some(replacing(dead));
     }
@@ -76,10 +75,6 @@ pub(super) fn wish(
     with_surplus.into_iter().chain([unfit]).map(replacing).find(|wish| state.nodes_of(wish.attest) >= copies.min(2))
 }
 
-fn members(state: &State, is_wanted: impl Fn(&Member) -> bool) -> Slots {
-    state.present().filter(|(_, m)| is_wanted(m)).map(|(slot, _)| slot).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -99,8 +94,9 @@ mod tests {
             replicas,
             pack: None,
             retired: Vec::new(),
+            quorum: None,
         };
-        Chunk::new(&info, true, Rc::default(), Rc::default())
+        Chunk::new(&info, levee_proto::api::WriteQuorum::Any(2), true, Rc::default(), Rc::default())
     }
 
     fn place(n: u32) -> ReplicaPlace {

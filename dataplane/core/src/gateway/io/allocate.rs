@@ -46,7 +46,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
         self.volume.rt.spawn(async move {
             let check = |chunks: &[ChunkInfo]| this.check_allocated(&missing, chunks);
             for info in this.peers.allocate(missing.clone(), check).await.unwrap_or_default() {
-                let chunk = this.volume.chunks.add(&info, true, this.volume.versions.head());
+                let chunk = this.volume.add_chunk(&info, true);
                 this.peers.sessions_of(&chunk);
             }
             let done = this.allocating.borrow_mut().remove(&first);

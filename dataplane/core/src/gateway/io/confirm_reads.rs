@@ -72,14 +72,14 @@ impl<R: Runtime, C: Cluster> ReadConfirmer<R, C> {
     /// `busy`: requests in flight at the disk that serves the read. A probe costs as much as several reads, so it waits
     /// for as many reads to share it, or until one of them has its data.
     pub fn request(self: &Rc<Self>, chunk: &Rc<Chunk>, have: Slots, busy: usize) -> Option<Ticket> {
-        let (live, min_copies) = (chunk.live_slots(), self.volume.min_copies());
+        let live = chunk.live_slots();
         // The same order for all chunks lets their reads share probes.
         let rank = |slot: &Slot| {
             let session = self.peers.session_of(chunk, *slot);
             (session.is_shunned(&self.volume.rt), session.node != self.volume.node, session.disk)
         };
         let (mut all, mut asked) = (have, Slots::NONE);
-        while !chunk.confirms_read(all, min_copies) {
+        while !chunk.confirms_read(all) {
             let slot = live.iter().filter(|slot| !all.contains(*slot)).min_by_key(rank)?;
             (all, asked) = (all.with(slot), asked.with(slot));
         }
@@ -157,7 +157,7 @@ impl<R: Runtime, C: Cluster> ReadConfirmer<R, C> {
         let after = if crate::mutant!("an earlier probe confirms a read") { 0 } else { ticket.after };
         let has_accepted = |slot: &Slot| disks.get(&chunk.place(*slot).disk).is_some_and(|it| it.accepted > after);
         let accepted = chunk.live_slots().iter().filter(|slot| have.contains(*slot) || has_accepted(slot)).collect();
-        chunk.confirms_read(accepted, self.volume.min_copies())
+        chunk.confirms_read(accepted)
     }
 
     fn ask(self: &Rc<Self>, chunk: &Rc<Chunk>, slot: Slot, busy: usize) {

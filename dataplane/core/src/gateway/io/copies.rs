@@ -1,13 +1,15 @@
 //! Reading what the volume itself has, from one of its copies.
 
-use super::Reader;
-use crate::gateway::chunk::{Chunk, RoundTrip, Slot, Slots, Swap};
+use super::{Reader, blocks_of};
+use crate::gateway::chunk::{Chunk, Mode, RoundTrip, Slot, Slots, Swap};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::peers::{Blocks, Waits, hedged};
 use crate::gateway::volume::{Trace, Unread, count};
 use crate::ports::Runtime;
-use crate::sync::oneshot;
+use crate::sync::{join_all, oneshot};
 use levee_buffer::Bytes;
+use levee_proto::DiskId;
+use levee_proto::api::ReplicaPlace;
 use levee_proto::wire::BlockEntry;
 use std::cell::Cell;
 use std::ops::Range;
@@ -42,6 +44,20 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
                 return Ok(read);
             }
         }
+    }
+
+    /// See [`crate::gateway::Gateway::read_each_copy`].
+    pub async fn read_each_copy(&self, offset: u64) -> Vec<(DiskId, Bytes)> {
+        let extent = self.volume.opened.geometry.locate(offset, 1);
+        let (blocks, view) = (blocks_of(&extent), self.volume.versions.head_view());
+        let (chunk, _held) = self.volume.hold(extent.chunk_index, &blocks, Mode::Shared).await;
+        let Some(chunk) = chunk.filter(|chunk| chunk.is_served()) else { return vec![] };
+        let readable = chunk.members().into_iter().filter(|(slot, _)| chunk.look(*slot, |m| m.is_readable(&blocks)));
+        let read = async |(slot, place): (Slot, ReplicaPlace)| {
+            let read = self.read_member(&chunk, slot, blocks.clone(), view.clone(), false, Waits::Nobody).await;
+            read.ok().map(|((_, data), _)| (place.disk, data))
+        };
+        join_all(readable.map(read)).await.into_iter().flatten().collect()
     }
 
     /// A member that has every acknowledged write of the blocks, and that is not in `tried`, which it joins. The

@@ -15,6 +15,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
             adopted: s.adopted == self.volume.epoch(),
             damaged: s.damaged,
             max_seq: s.max_seq,
+            commit: s.commit,
             sealed: s.sealed,
         });
         if chunk.readmit(slot, found) {

@@ -78,12 +78,12 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
         let (seq, version) = (chunk.next_seq(self.volume.epoch()), self.volume.versions.head());
         let op = self.spare_ops.make(WriteOp::new(seq, version, blocks, payload, Some(waiter)));
         op.newly_present.set(newly_present);
-        for slot in chunk.begin(&op, bypassed, self.volume.min_copies()).iter() {
+        for slot in chunk.begin(&op, bypassed).iter() {
             self.send(chunk, &op, slot);
         }
     }
 
-    /// A new chunk is served once `min_copies` replicas exist. The creation of another may be queued behind the writes
+    /// A new chunk is served once a quorum of replicas exists. The creation of another may be queued behind the writes
     /// of a busy disk, which would then miss all that is written meanwhile.
     async fn wait_for_creation(&self, chunk: &Chunk) {
         let (rt, limit) = (&self.volume.rt, self.volume.options.answer_timeout);
@@ -124,7 +124,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
     }
 
     fn acknowledge(&self, chunk: &Rc<Chunk>, op: &Rc<WriteOp>, slot: Slot, trip: RoundTrip) {
-        if chunk.acknowledge(op, slot, self.volume.min_copies()) {
+        if chunk.acknowledge(op, slot) {
             self.answer(op, Some(RoundTrip { replied: Some(self.volume.rt.recently()), ..trip }));
         }
     }

@@ -72,11 +72,18 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
     }
 
     /// Tells replicas their commit points. A refusal says that something happened to a replica, which other requests
-    /// find out and deal with; it is told again when it has come back.
-    pub async fn commit(self: &Rc<Self>, disk: DiskId, core: u16, points: Vec<(DiskId, ChunkId, ReplicaId, Seq)>) {
-        let Some(session) = self.fenced(disk) else { return };
+    /// find out and deal with; it is told again when it has come back. Returns whether all were stored.
+    pub async fn commit(
+        self: &Rc<Self>,
+        disk: DiskId,
+        core: u16,
+        points: Vec<(DiskId, ChunkId, ReplicaId, Seq)>,
+    ) -> bool {
+        let Some(session) = self.fenced(disk) else { return false };
+        let generation = session.generation.get();
         let request = Request::Commit { volume: self.volume.id(), epoch: self.volume.epoch(), points };
-        drop(self.ask_core(Waits::Nobody, &session, core, Harmless::All, "a commit point", request).await);
+        let answer = self.ask_core(Waits::Nobody, &session, core, Harmless::All, "a commit point", request).await;
+        answer.is_ok() && session.is_live(generation)
     }
 
     /// Replicas hold everything that was ever written at versions up to this one, durably when it returns.

@@ -58,15 +58,19 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
             return Err(NotFenced::because("its number of cores has changed"));
         }
         self.note_progress(session);
-        let members = self.replicas_on(session);
+        let chunks = self.volume.marked_on(session.disk, DiskMark::Present);
+        let members = replicas_on(session, &chunks);
         let held = join_all((0..cores).map(|core| self.held_on(session, core, &members))).await;
-        let held = held.into_iter().collect::<Result<Vec<_>, _>>()?;
+        let mut held = ReplicaList::new(held.into_iter().collect::<Result<Vec<_>, _>>()?);
+        let checked = self.check_late_entries(session, &chunks, &held).await;
+        checked.map_err(|_| NotFenced::because("its copies could not be listed"))?;
         self.record_history(session).await?;
         if session.generation.get() != generation {
             return Err(NotFenced::because("the link broke meanwhile"));
         }
         session.forgetful.set(parts.iter().any(|part| part.has_gap));
-        Ok(ReplicaList::new(held))
+        self.distrust_outdated(session, &chunks, &mut held);
+        Ok(held)
     }
 
     fn note_progress(&self, session: &Session) {
@@ -133,16 +137,6 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         NotFenced(detail)
     }
 
-    /// The replicas and fragments that the volume has on the disk, as far as we know. Sorted.
-    fn replicas_on(&self, session: &Session) -> Vec<ReplicaId> {
-        let on_disk = |c: &Rc<Chunk>| Some(c.place(c.member_on(session.disk)?).replica);
-        let fragment = |c: &Rc<Chunk>| Some(c.pack.as_ref()?.fragment_on(session.disk)?.replica);
-        let chunks = self.volume.marked_on(session.disk, DiskMark::Present);
-        let mut all: Vec<_> = chunks.iter().flat_map(|c| [on_disk(c), fragment(c)]).flatten().collect();
-        all.sort_unstable();
-        all
-    }
-
     /// What a core's part of the disk holds, page by page. Of others than the volume's members nothing is kept: that
     /// bounds what a daemon can make us remember.
     async fn held_on(
@@ -175,6 +169,15 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
             crate::reached!("another page of a fence");
         }
     }
+}
+
+/// The replicas and fragments that these chunks have on the disk. Sorted.
+fn replicas_on(session: &Session, chunks: &[Rc<Chunk>]) -> Vec<ReplicaId> {
+    let on_disk = |c: &Rc<Chunk>| Some(c.place(c.member_on(session.disk)?).replica);
+    let fragment = |c: &Rc<Chunk>| Some(c.pack.as_ref()?.fragment_on(session.disk)?.replica);
+    let mut all: Vec<_> = chunks.iter().flat_map(|c| [on_disk(c), fragment(c)]).flatten().collect();
+    all.sort_unstable();
+    all
 }
 
 /// A node may have restarted with more cores than this gateway knows of. The replicas on those would look absent.

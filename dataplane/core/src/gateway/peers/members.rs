@@ -117,6 +117,7 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
     pub fn written(&self, write: &SentWrite, answer: Answer) -> Result<RoundTrip, PeerError> {
         let SentWrite { chunk, slot, op, session, sent } = write;
         let spent = if let Ok((Reply::Written { spent }, _)) = &answer { Some(*spent) } else { None };
+        session.last_write.set(Some((*sent, chunk.index)));
         session.window.complete(cost(op.data.len()), spent, *sent, self.volume.rt.recently());
         match self.accept(session, Some((chunk, *slot)), Harmless::Only(Status::Full), "a write", answer)?.0 {
             Reply::Written { spent } => Ok(RoundTrip { disk: session.disk, sent: *sent, spent, replied: None }),
@@ -200,12 +201,24 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
 
     /// What a member holds above a seq, block by block, the newest version first.
     pub async fn list(self: &Rc<Self>, chunk: &Chunk, slot: Slot, above: Seq) -> Result<Vec<BlockEntry>, PeerError> {
-        let (mut all, mut next) = (Vec::<BlockEntry>::new(), (0, Version::MAX));
+        self.list_range(chunk, slot, 0..BLOCKS_PER_CHUNK, above, || Waits::Guests).await
+    }
+
+    /// The same, of at least these blocks.
+    pub(super) async fn list_range(
+        self: &Rc<Self>,
+        chunk: &Chunk,
+        slot: Slot,
+        blocks: Range<u32>,
+        above: Seq,
+        waits: fn() -> Waits,
+    ) -> Result<Vec<BlockEntry>, PeerError> {
+        let (mut all, mut next) = (Vec::<BlockEntry>::new(), (blocks.start, Version::MAX));
         loop {
-            let (entries, more) = self.list_page(chunk, slot, next, above).await?;
+            let (entries, more) = self.list_page(chunk, slot, next, above, waits()).await?;
             next = entries.last().map_or(next, after);
             all.extend(entries);
-            if !more {
+            if !more || next.0 >= blocks.end {
                 return Ok(all);
             }
         }
@@ -218,7 +231,7 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         slot: Slot,
         block: u32,
     ) -> Result<Vec<BlockEntry>, PeerError> {
-        let (entries, _) = self.list_page(chunk, slot, (block, Version::MAX), Seq::ZERO).await?;
+        let (entries, _) = self.list_page(chunk, slot, (block, Version::MAX), Seq::ZERO, Waits::Guests).await?;
         Ok(entries.into_iter().take_while(|e| e.block == block).collect())
     }
 
@@ -229,10 +242,11 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         slot: Slot,
         from: (u32, Version),
         above: Seq,
+        waits: Waits,
     ) -> Result<(Vec<BlockEntry>, bool), PeerError> {
         let (from_version, max) = (from.1, MAX_LIST as u32);
         let request = |target| Request::List { target, from: from.0, from_version, max, above };
-        let manner = Manner { waits: Waits::Guests, harmless: Harmless::None, what: "a listing" };
+        let manner = Manner { waits, harmless: Harmless::None, what: "a listing" };
         match self.ask_member(chunk, slot, manner, request, Bytes::new()).await? {
             (_, (Reply::List { entries, more }, _)) if is_page(&entries, from, more) => Ok((entries, more)),
             (session, _) => Err(self.wrong(&session, "a listing")),
@@ -249,10 +263,13 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         entries: Vec<BlockEntry>,
         data: Bytes,
     ) -> Result<(), PeerError> {
-        let request = |target| Request::Repair { target, scope, entries };
+        chunk.begin_repair(slot, &entries);
+        let request = |target| Request::Repair { target, scope, entries: entries.clone() };
         let manner = Manner { waits: waits_for(chunk), harmless: Harmless::Only(Status::Full), what: "a repair" };
         let (session, reply) = self.ask_member(chunk, slot, manner, request, data).await?;
-        self.is_done(&session, "a repair", reply)
+        self.is_done(&session, "a repair", reply)?;
+        chunk.end_repair(slot, &entries, self.volume.epoch());
+        Ok(())
     }
 
     /// Makes repairs without data, which a full disk accepts; whether all are durable.
@@ -290,6 +307,12 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         waits: Waits,
     ) -> Result<Scanned, PeerError> {
         self.scan_unless(Harmless::All, chunk, slot, blocks, waits).await
+    }
+
+    /// The digest of a member's entries. A scan beyond the last block loads nothing.
+    pub async fn digest(self: &Rc<Self>, chunk: &Chunk, slot: Slot) -> Result<Digest, PeerError> {
+        let nothing = BLOCKS_PER_CHUNK..BLOCKS_PER_CHUNK;
+        Ok(self.scan_unless(Harmless::None, chunk, slot, nothing, waits_for(chunk)).await?.digest)
     }
 
     /// Finds out whether a member is still there. If it is not what it was, the session starts over.

@@ -97,6 +97,8 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         check: impl Fn(&T) -> Result<(), E>,
     ) -> Option<T> {
         let (volume, mut told) = (self.volume.name(), None);
+        let pending = Counted { count: &self.pending_requests, is_in: Cell::new(false) };
+        pending.set(true);
         while !self.volume.is_stopped() {
             let why = match ask().await {
                 Ok(answer) => match check(&answer) {

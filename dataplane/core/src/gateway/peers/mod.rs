@@ -5,6 +5,7 @@
 //! decide about ([`PeerError`]).
 
 mod backup;
+mod baseline;
 mod disks;
 mod evictions;
 mod fence;
@@ -97,6 +98,8 @@ pub struct Peers<R: Runtime, C: Cluster> {
     backup_problem: RefCell<Option<String>>,
     /// The counter of the last seq that was written to any fragment.
     fragment_writes: Cell<u64>,
+    /// Requests to the meta server whose outcome is not known.
+    pending_requests: Cell<u64>,
 }
 
 impl<R: Runtime, C: Cluster> Peers<R, C> {
@@ -111,6 +114,7 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
             woken: Event::new(),
             backup_problem: RefCell::default(),
             fragment_writes: Cell::new(0),
+            pending_requests: Cell::new(0),
         })
     }
 

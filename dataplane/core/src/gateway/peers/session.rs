@@ -167,6 +167,8 @@ pub struct Session {
     pub replicas: RefCell<ReplicaList>,
     /// The disk may have forgotten replicas: one that is missing there may have existed.
     pub forgetful: Cell<bool>,
+    /// The position of the chunk of which it has last acknowledged a write, and when.
+    pub last_write: Cell<Option<(Duration, u32)>>,
     /// Outstanding requests, in the order of their numbers. Answers come roughly in that order.
     calls: RefCell<VecDeque<Call>>,
     next_call: Cell<u64>,
@@ -198,6 +200,7 @@ impl Session {
             first_fence: Cell::new(FirstFence::Running { heard_at: Duration::ZERO }),
             replicas: RefCell::default(),
             forgetful: Cell::new(false),
+            last_write: Cell::new(None),
             calls: RefCell::default(),
             next_call: Cell::new(0),
             window: Window::new(write_window),

@@ -23,7 +23,7 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
                 chunk.adopted(*slot, adopted.contains(&(chunk.id, *slot)) && session.is_live(*generation));
                 session.changed.notify();
             }
-            chunk.serve_if_adopted(self.volume.min_copies());
+            chunk.serve_if_adopted();
         }
         self.volume.changed.notify();
     }

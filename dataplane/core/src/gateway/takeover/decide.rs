@@ -3,7 +3,7 @@
 //! Pure. Rule (`docs/internals/protocol.md`, takeover): let E* be the largest `adopted` among the answers.
 //! Members at E* contribute every entry, members below it only entries written in E* or later: their
 //! older ones may have been voided by a takeover that they were not part of. Per block and version the largest
-//! seq wins. The answers contain every acknowledged write, if all other members are on fewer than `min_copies` nodes.
+//! seq wins. The answers contain every acknowledged write, if the other members do not meet the write quorum.
 //!
 //! An entry that none of its holders can read, because what they stored of it is corrupt, is void if so many lack it
 //! that it cannot have been acknowledged; else the chunk waits for more members: one of them may hold it.
@@ -54,11 +54,11 @@ pub struct Change {
 pub type Void = BTreeSet<(u32, Seq)>;
 
 /// Entries that cannot be read anywhere, as their holders are known to fail at it (`unreadable`, by block and version),
-/// and that at least `quorum` members lack that would have them if they had acknowledged them.
+/// and that cannot have been acknowledged. `can_decide`: a write that these members lack was not.
 pub fn hopeless(
     evidence: &[Evidence],
     unreadable: &BTreeMap<(u32, Version), Slots>,
-    quorum: usize,
+    can_decide: impl Fn(Slots) -> bool,
     config: ConfigNo,
 ) -> Void {
     let witnesses = || evidence.iter().filter(|e| e.witness);
@@ -74,7 +74,7 @@ pub fn hopeless(
             let seq_of = |e: &Evidence| held(e).filter(|_| !is_ignored(e)).map(|entry| entry.seq);
             let holders: Slots = witnesses().filter(|e| seq_of(e) == Some(seq)).map(|e| e.member).collect();
             let lacks = |e: &&Evidence| is_elder(config, e.adopted) && seq_of(e) < Some(seq);
-            if !failed.covers(holders) || witnesses().filter(lacks).count() < quorum {
+            if !failed.covers(holders) || !can_decide(witnesses().filter(lacks).map(|e| e.member).collect()) {
                 break;
             }
             crate::reached!("unreadable entry void at a takeover");
@@ -352,21 +352,21 @@ mod tests {
         let (bad, old) = (entry(7, 1, 9), entry(7, 1, 1));
         let all = [answer(0, 1, &[bad]), answer(1, 1, &[old]), answer(2, 1, &[old])];
         let (first, later) = (ConfigNo::FIRST, ConfigNo(2));
-        let void = hopeless(&all, &failed, 2, later);
+        let void = hopeless(&all, &failed, |lack| lack.len() >= 2, later);
         assert_eq!(void, BTreeSet::from([(7, bad.seq)]));
         assert_eq!(
             shape(&decide(&all, &void, &keep(&[1]))),
             [(0, vec![(old, slots(0b110))]), (1, vec![]), (2, vec![])]
         );
         // The third may have acknowledged it.
-        assert!(hopeless(&all[..2], &failed, 2, later).is_empty());
+        assert!(hopeless(&all[..2], &failed, |lack| lack.len() >= 2, later).is_empty());
         // A newcomer that was never filled was not there when it was acknowledged; in the first set there is none.
         let newcomer = [answer(0, 1, &[bad]), answer(1, 1, &[old]), answer(2, 0, &[])];
-        assert!(hopeless(&newcomer, &failed, 2, later).is_empty());
-        assert_eq!(hopeless(&newcomer, &failed, 2, first), void);
+        assert!(hopeless(&newcomer, &failed, |lack| lack.len() >= 2, later).is_empty());
+        assert_eq!(hopeless(&newcomer, &failed, |lack| lack.len() >= 2, first), void);
         // Another holder can read it.
         let two = [answer(0, 1, &[bad]), answer(1, 1, &[bad]), answer(2, 1, &[old]), answer(3, 1, &[old])];
-        assert!(hopeless(&two, &failed, 2, later).is_empty());
+        assert!(hopeless(&two, &failed, |lack| lack.len() >= 2, later).is_empty());
     }
 
     #[test]
@@ -374,7 +374,7 @@ mod tests {
         let failed = BTreeMap::from([((7, Version(1)), slots(0b100))]);
         let (new, old) = (entry(7, 1, 9), entry(7, 1, 1));
         let all = [answer(0, 1, &[new]), answer(1, 1, &[old]), answer(2, 5, &[new])];
-        let void = hopeless(&all, &failed, 2, ConfigNo::FIRST);
+        let void = hopeless(&all, &failed, |lack| lack.len() >= 2, ConfigNo::FIRST);
         assert!(void.is_empty());
         assert_eq!(shape(&decide(&all, &void, &keep(&[1])))[1], (1, vec![(new, slots(0b101))]));
     }
@@ -384,6 +384,6 @@ mod tests {
         let failed = BTreeMap::from([((7, Version(1)), slots(0b011))]);
         let [newest, acknowledged, old] = [9, 6, 1].map(|counter| entry(7, 1, counter));
         let all = [answer(0, 1, &[newest]), answer(1, 1, &[acknowledged]), answer(2, 1, &[old])];
-        assert_eq!(hopeless(&all, &failed, 2, ConfigNo::FIRST), BTreeSet::from([(7, newest.seq)]));
+        assert_eq!(hopeless(&all, &failed, |lack| lack.len() >= 2, ConfigNo::FIRST), BTreeSet::from([(7, newest.seq)]));
     }
 }

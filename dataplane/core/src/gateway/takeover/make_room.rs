@@ -33,7 +33,7 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
         }
     }
 
-    /// What is committed is final. So is what `min_copies` nodes hold, unless a member that is away, or damaged, may
+    /// What is committed is final. So is what a quorum holds, unless a member that is away, or damaged, may
     /// have adopted a later state without it.
     fn final_entries(&self, chunk: &Chunk, evidence: &[Evidence]) -> FinalEntries {
         let witnesses = || evidence.iter().filter(|answer| answer.witness);
@@ -48,7 +48,7 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
             for entry in answer.entries.iter().filter(|entry| is_evidence(answer, entry, newest)) {
                 let holders = holders.entry((entry.block, entry.version, entry.seq)).or_default();
                 holders.insert(answer.member);
-                let is_durable = chunk.nodes_of(holders.iter()) >= self.volume.min_copies();
+                let is_durable = chunk.is_quorum(*holders);
                 if entry.seq <= commit || (is_durable && is_newest_known) {
                     known.push(*entry);
                 }

@@ -1,8 +1,8 @@
 //! Opening a volume: every chunk is in doubt until a quorum of its members has answered our fence,
-//! their state is reconciled, and `min_copies` of them have adopted our epoch.
+//! their state is reconciled, and a write quorum of them has adopted our epoch.
 //!
 //! A state may be decided several times while members come and go, but only one decision is ever
-//! adopted: adoption begins when `min_copies` members hold the state durably. From then on the chunk
+//! adopted: adoption begins when enough members hold the state durably. From then on the chunk
 //! is out of doubt, and members that come later are brought up to date with those. (If one member adopted
 //! alone, unnoticed, and the others decided without it, what they dropped would come back with it
 //! at the next takeover.)

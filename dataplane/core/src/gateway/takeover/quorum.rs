@@ -1,7 +1,7 @@
 //! Whether enough members of a chunk have answered to decide its state, and enough are there to serve it.
 
 use super::Takeover;
-use crate::gateway::chunk::{Chunk, Slot, Slots, Stage};
+use crate::gateway::chunk::{Chunk, Slot, Stage};
 use crate::gateway::cluster::Cluster;
 use crate::ports::Runtime;
 use levee_proto::{ConfigNo, Epoch};
@@ -29,12 +29,13 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
         let witnesses = || answered.iter().map(|(slot, _)| *slot).filter(|slot| self.is_witness(chunk, *slot));
         let adopted = witnesses().filter_map(|slot| Some(self.peers.summary(chunk, slot)?.adopted));
         self.are_enough_holders(chunk, &answered)
-            && self.can_decide(chunk, witnesses().collect())
+            && chunk.can_decide(witnesses().collect())
             && has_elder(chunk.config(), adopted)
     }
 
-    /// Whether a state that these members hold may be adopted: they are on `min_copies` nodes, or on all nodes with a
-    /// member that is not dead. (It is served only when `min_copies` have adopted: after the dead were replaced.)
+    /// Whether a state that these members hold may be adopted: they meet the quorum, or are on all nodes with a member
+    /// that is not dead, or one is enough because the volume has two copies. It is served only when a quorum has
+    /// adopted it: after the dead were replaced, or the other copy was recorded as behind.
     ///
     /// Dead members alone never make up for absent ones. If they vanished, the others would have no source.
     pub(super) fn are_enough_holders(&self, chunk: &Chunk, holders: &[Taken]) -> bool {
@@ -42,25 +43,13 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
         let is_alive = |slot: &Slot| !leaving.is_dead(&chunk.place(*slot));
         let alive = chunk.nodes_of(chunk.members().into_iter().map(|(slot, _)| slot).filter(is_alive));
         let alive_holders = chunk.nodes_of(holders.iter().map(|(slot, _)| *slot).filter(is_alive));
-        self.are_redundant(chunk, holders) || alive_holders >= alive.max(1)
+        self.are_redundant(chunk, holders) || alive_holders >= if self.volume.is_pair() { 1 } else { alive.max(1) }
     }
 
-    /// Whether these members are on `min_copies` nodes.
+    /// Whether these members meet the chunk's quorum.
     pub(super) fn are_redundant(&self, chunk: &Chunk, members: &[Taken]) -> bool {
-        let needed = if crate::mutant!("one holder is enough to adopt") { 1 } else { self.volume.min_copies() };
-        chunk.nodes_of(members.iter().map(|(slot, _)| *slot)) >= needed
-    }
-
-    /// Whether these members know of everything that was acknowledged: all others are on fewer than `min_copies` nodes.
-    pub(super) fn can_decide(&self, chunk: &Chunk, witnesses: Slots) -> bool {
-        let others = chunk.members().into_iter().map(|(slot, _)| slot).filter(|slot| !witnesses.contains(*slot));
-        let too_few = usize::from(crate::mutant!("takeover with one answer too few"));
-        chunk.nodes_of(others) < self.volume.min_copies() + too_few
-    }
-
-    /// If so many members lack an entry that they should have, it was not acknowledged.
-    pub(super) fn quorum(&self, chunk: &Chunk) -> usize {
-        chunk.copies() + 1 - self.volume.min_copies()
+        chunk.is_quorum(members.iter().map(|(slot, _)| *slot).collect())
+            || (crate::mutant!("one holder is enough to adopt") && !members.is_empty())
     }
 
     /// Members whose disk is fenced.
@@ -76,7 +65,7 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
     pub(super) fn is_witness(&self, chunk: &Chunk, slot: Slot) -> bool {
         match self.peers.summary(chunk, slot) {
             Some(s) => !s.damaged || crate::mutant!("a damaged copy is a witness"),
-            None => !self.peers.session_of(chunk, slot).forgetful.get(),
+            None => !self.peers.may_have_lost(chunk.place(slot)),
         }
     }
 }

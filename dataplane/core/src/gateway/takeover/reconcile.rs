@@ -15,8 +15,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use tracing::warn;
 
-/// A member that differs in no more blocks is reconciled before the chunk is served, beyond the
-/// `min_copies` that have to be; others are brought up to date in the background.
+/// A member that differs in no more blocks is reconciled before the chunk is served, beyond those that
+/// have to be; others are brought up to date in the background.
 const FEW_BLOCKS: usize = 64;
 
 /// Entries that cannot be read, and by whom.
@@ -34,9 +34,9 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
             return self.salvage(chunk).await;
         }
         let are_enough = |members: &[Taken]| self.are_enough_holders(chunk, members);
-        // Fewer than `min_copies` are asked again: if they have vanished since the fence, no source would be left.
+        // Fewer than a quorum are asked again: if they have vanished since the fence, no source would be left.
         if !self.lists_everything() && self.are_redundant(chunk, &witnesses) && self.are_equal(chunk, &witnesses) {
-            chunk.agreed.set(self.peers.summary(chunk, witnesses[0].0).map(|s| (s.adopted, s.digest)));
+            self.note_agreement(chunk, witnesses[0].0);
             return Some(witnesses);
         }
         crate::reached!("takeover compared entries");
@@ -44,7 +44,7 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
         let unreadable = chunk.unreadable.borrow().clone();
         let (evidence, mut plan) = self.plan(chunk, &answered, &unreadable).await;
         let decisive = || evidence.iter().filter(|e| e.witness);
-        if !self.can_decide(chunk, decisive().map(|e| e.member).collect())
+        if !chunk.can_decide(decisive().map(|e| e.member).collect())
             || !has_elder(chunk.config(), decisive().map(|e| e.adopted))
         {
             return None;
@@ -70,7 +70,32 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
             self.make_room(chunk, &answered).await;
             return None;
         }
-        Some(holders)
+        self.check_digests(chunk, holders, &witnesses).await
+    }
+
+    /// A member may lack entries below its commit point, which were not listed. Returns the holders, unless their
+    /// digests differ and a full listing has not explained that yet.
+    async fn check_digests(&self, chunk: &Rc<Chunk>, holders: Vec<Taken>, witnesses: &[Taken]) -> Option<Vec<Taken>> {
+        if holders == witnesses && self.are_equal(chunk, &holders) {
+            self.note_agreement(chunk, holders[0].0);
+            return Some(holders);
+        }
+        let is_explained = chunk.differs_below_commit.get() || crate::mutant!("a takeover adopts different digests");
+        if is_explained || holders.len() < 2 {
+            return Some(holders);
+        }
+        let digests = join_all(holders.iter().map(|(slot, _)| self.peers.digest(chunk, *slot))).await;
+        let digests = digests.into_iter().collect::<Result<Vec<_>, _>>().ok()?;
+        if digests.iter().all(|digest| *digest == digests[0]) {
+            return Some(holders);
+        }
+        crate::reached!("digests differed after a takeover's repairs");
+        chunk.differs_below_commit.set(true);
+        Box::pin(self.reconcile(chunk)).await
+    }
+
+    fn note_agreement(&self, chunk: &Chunk, holder: Slot) {
+        chunk.agreed.set(self.peers.summary(chunk, holder).map(|s| (s.adopted, s.digest)));
     }
 
     /// A lost page is found only when it is read, and a salvage must find it while the consent lasts.
@@ -88,9 +113,10 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
     /// What the members hold above what all of them are known to have in common, and what each has to change.
     async fn plan(&self, chunk: &Rc<Chunk>, answered: &[Taken], unreadable: &Unreadable) -> (Vec<Evidence>, Plan) {
         let keep = self.volume.versions.keep();
-        if !unreadable.is_empty() || self.lists_everything() {
+        if !unreadable.is_empty() || self.lists_everything() || chunk.differs_below_commit.get() {
             let evidence = self.evidence(chunk, answered, Seq::ZERO).await;
-            let plan = decide(&evidence, &hopeless(&evidence, unreadable, self.quorum(chunk), chunk.config()), &keep);
+            let void = hopeless(&evidence, unreadable, |lacking| chunk.can_decide(lacking), chunk.config());
+            let plan = decide(&evidence, &void, &keep);
             return (evidence, plan);
         }
         let common = answered.iter().map(|(slot, _)| self.peers.commit_of(chunk, *slot)).min().unwrap_or(Seq::ZERO);

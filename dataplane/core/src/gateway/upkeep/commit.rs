@@ -46,12 +46,17 @@ impl<R: Runtime, C: Cluster> Commits<R, C> {
             chunk.tell_commit(*seq);
             for (_, place) in chunk.members() {
                 let point = (place.disk, chunk.id, place.replica, *seq);
-                self.peers.sort(&mut by_core, place, chunk.id, point);
+                self.peers.sort(&mut by_core, place, chunk.id, (point, chunk));
             }
         }
         let asks = by_core.iter().map(|((disk, core), points)| async {
-            for part in points.chunks(MAX_LIST) {
-                self.peers.commit(*disk, *core, part.to_vec()).await;
+            let generation = || self.peers.fenced(*disk).map(|session| session.generation.get());
+            let first = generation();
+            // A member that has returned meanwhile may not hold what the point says.
+            for part in points.chunks(MAX_LIST).take_while(|_| generation() == first) {
+                if self.peers.commit(*disk, *core, part.iter().map(|(point, _)| *point).collect()).await {
+                    part.iter().for_each(|((.., replica, seq), chunk)| chunk.note_committed(*replica, *seq));
+                }
             }
         });
         join_all(asks).await;

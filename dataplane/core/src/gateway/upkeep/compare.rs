@@ -1,6 +1,6 @@
-//! Whether two copies hold the same.
+//! Finding and healing differences between copies.
 
-use crate::gateway::chunk::{Chunk, Slot};
+use crate::gateway::chunk::{Chunk, Slot, Slots};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::peers::Peers;
 use crate::gateway::takeover::differences;
@@ -9,7 +9,9 @@ use crate::ports::Runtime;
 use crate::sync::join_all;
 use levee_proto::wire::BlockEntry;
 use levee_proto::{Epoch, Seq};
+use std::collections::BTreeMap;
 use std::rc::Rc;
+use tracing::warn;
 
 /// Which of a decided chunk's entries can never become void: those of older epochs are part of what was decided; what
 /// this epoch writes may become void at the next takeover, until it is acknowledged.
@@ -30,16 +32,40 @@ impl Settled {
     }
 }
 
-/// Whether two members hold the same, but for entries that no live view needs. `is_settled`: an entry of the other can
-/// never become void.
-pub async fn are_alike<R: Runtime, C: Cluster>(
+/// Finds the members that lack entries which others have, and has those sent to them. `None`: one could not be listed.
+///
+/// Only entries up to a seq are considered, which can never become void. Of these, the largest seq is right, however
+/// few members have it: a replica can lose entries, but not invent them. So two copies need no majority.
+pub async fn merge<R: Runtime, C: Cluster>(
     volume: &Volume<R>,
     peers: &Rc<Peers<R, C>>,
     chunk: &Chunk,
-    [member, other]: [Slot; 2],
-    is_settled: impl Fn(&BlockEntry) -> bool,
-) -> bool {
-    let lists = join_all([member, other].map(|slot| peers.list(chunk, slot, Seq::ZERO))).await;
-    let [Ok(theirs), Ok(ours)] = &lists[..] else { return false };
-    differences(theirs, ours, &volume.versions.keep(), is_settled).is_empty()
+    members: &[Slot],
+    up_to: Seq,
+) -> Option<Slots> {
+    let lists = join_all(members.iter().map(|slot| peers.list(chunk, *slot, Seq::ZERO))).await;
+    let lists = lists.into_iter().collect::<Result<Vec<_>, _>>().ok()?;
+    let mut newest = BTreeMap::<_, (BlockEntry, Slot)>::new();
+    for (slot, entry) in members.iter().zip(&lists).flat_map(|(slot, list)| list.iter().map(move |e| (*slot, *e))) {
+        let known = newest.entry((entry.block, entry.version)).or_insert((entry, slot));
+        if entry.seq > known.0.seq {
+            *known = (entry, slot);
+        }
+    }
+    let (all, mut lacking): (Vec<_>, _) = (newest.values().map(|(entry, _)| *entry).collect(), Slots::NONE);
+    let settled = Settled::of(chunk, volume.epoch());
+    for (slot, list) in members.iter().zip(&lists) {
+        for key in differences(list, &all, &volume.versions.keep(), |e| settled.includes(e)) {
+            let (entry, holder) = &newest[&key];
+            if entry.seq <= up_to && chunk.mark_lacking(*slot, *holder, key) {
+                lacking.insert(*slot);
+            }
+        }
+    }
+    for slot in lacking.iter() {
+        crate::reached!("a copy differed from the others");
+        warn!(volume = %volume.name(), chunk = %chunk.id, disk = %chunk.place(slot).disk, "a copy lacks blocks; healing it");
+        peers.session_of(chunk, slot).changed.notify();
+    }
+    Some(lacking)
 }

@@ -12,6 +12,7 @@ mod lost_blocks;
 mod packing;
 mod prune;
 mod quarantine;
+mod quorums;
 mod reclaim;
 mod replica_sets;
 mod restore;
@@ -131,8 +132,9 @@ impl<R: Runtime, C: Cluster> Upkeep<R, C> {
         rt.spawn(async move { disks.create_replicas().await });
         rt.spawn(async move { commits.run().await });
         // All wait for the same event, so a volume without packs or damage has no further task to wake.
-        let (retired, suspects) = (self.retired.clone(), self.scrub.clone());
-        let jobs: [Pin<Box<dyn Future<Output = ()>>>; 4] = [
+        let (retired, suspects, quorums) = (self.retired.clone(), self.scrub.clone(), sets.clone());
+        let jobs: [Pin<Box<dyn Future<Output = ()>>>; 5] = [
+            Box::pin(async move { quorums.keep_quorums().await }),
             Box::pin(async move { pruning.run().await }),
             Box::pin(async move { packing.run().await }),
             Box::pin(async move { retired.run().await }),

@@ -28,7 +28,7 @@ use crate::gateway::volume::{Invalid, Volume, check_chunks};
 use crate::ports::Runtime;
 use crate::sync::{join_all, timeout};
 use levee_proto::DiskId;
-use levee_proto::api::{ChangedReplicas, ChunkInfo, ReplicaChange};
+use levee_proto::api::{ChangedReplicas, ChunkInfo, ReplicaChange, WriteQuorum};
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -129,7 +129,7 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
     }
 
     /// Has changes made; whether anything came of it.
-    async fn carry_out(&self, plans: Vec<Plan>) -> bool {
+    pub(super) async fn carry_out(&self, plans: Vec<Plan>) -> bool {
         let begun = self.volume.rt.now();
         plans.iter().for_each(|p| p.chunk.attest(p.attest));
         let plans = self.until_attested(plans).await;
@@ -137,12 +137,18 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
             self.volume.rt.sleep(RETRY).await;
             return true;
         }
+        for plan in plans.iter().filter(|_| crate::mutant!("a quorum is used before it is recorded")) {
+            plan.quorum.inspect(|quorum| plan.chunk.change_quorum(*quorum, plan.config));
+        }
         let Some(infos) = self.ask_for_changes(&plans).await else { return false };
         let mut changed = 0;
         for (plan, info) in plans.iter().zip(&infos) {
             plan.chunk.refused_at.set((info.config <= plan.config).then_some(begun));
             if info.config > plan.config {
-                self.apply(&plan.chunk, info);
+                match plan.quorum {
+                    Some(quorum) => self.apply_quorum(&plan.chunk, quorum, info),
+                    None => self.apply(&plan.chunk, info),
+                }
                 changed += 1;
             }
             self.end_attest(&plan.chunk);
@@ -167,7 +173,7 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
     }
 
     fn end_attest(&self, chunk: &Rc<Chunk>) {
-        for op in chunk.end_attest(self.volume.min_copies()) {
+        for op in chunk.end_attest() {
             self.writer.answer(&op, None);
         }
         chunk.changed.notify();
@@ -198,11 +204,22 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
             let stay = members.iter().filter(|(_, m)| info.replicas.contains(m)).count();
             let gone = info.replicas.iter().any(|r| change.remove.contains(&r.replica));
             let wrong_stay = stay + change.remove.len() != members.len();
-            if info.config < change.config || gone || wrong_stay || newcomers != usize::from(change.add) {
+            let is_other = change.quorum.is_some_and(|quorum| info.quorum != Some(quorum));
+            if info.config < change.config || is_other || gone || wrong_stay || newcomers != usize::from(change.add) {
                 return Err(Invalid(format!("chunk {} was changed in another way than asked for", info.chunk)));
             }
         }
         Ok(())
+    }
+
+    fn apply_quorum(&self, chunk: &Chunk, quorum: WriteQuorum, info: &ChunkInfo) {
+        match quorum {
+            WriteQuorum::Any(_) => crate::reached!("chunk got the usual quorum"),
+            WriteQuorum::Only(_) => crate::reached!("chunk went on with one copy"),
+        }
+        debug!(volume = %self.volume.name(), chunk = %chunk.id, "its write quorum is now {quorum:?}");
+        chunk.change_quorum(quorum, info.config);
+        chunk.serve_if_adopted();
     }
 
     fn apply(&self, chunk: &Rc<Chunk>, info: &ChunkInfo) {
@@ -210,6 +227,7 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
         info!(%volume, chunk = %chunk.id, config = %info.config, "copies are now {}", places(info));
         let copies = chunk.copies().max(self.volume.copies().into());
         chunk.move_began_at.set((info.replicas.len() > copies).then(|| self.volume.versions.told().number));
+        self.volume.chunks.note_replicas(info);
         chunk.change(info, self.volume.rt.now());
         chunk.note_retired(info, true);
         self.writer.rejoin_all(chunk);

@@ -6,7 +6,7 @@
 //! it has not. Copies never undo a newer write: the replica merges entries of this epoch by seq, and
 //! replaces older ones.
 
-use super::compare::Settled;
+use super::compare::{Settled, merge};
 use crate::gateway::chunk::{Chunk, DiskMark, Slot, Slots, Step, Swap, ToCopy};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::io::{Reader, Retried, Writer};
@@ -139,6 +139,7 @@ impl<R: Runtime, C: Cluster> Resync<R, C> {
             }
             Step::Compare => self.compare(&member).await,
             Step::Copy => self.copy(&member).await,
+            Step::Check => self.check(&member).await,
             Step::Adopt => {
                 let adopted = self.peers.adopt_one(session, chunk, chunk.place(slot)).await.is_ok();
                 adopted && member.is_live() && chunk.adopted_alone(slot)
@@ -162,7 +163,7 @@ impl<R: Runtime, C: Cluster> Resync<R, C> {
     fn finish(&self, of: &Behind<'_>) -> bool {
         let is_finished = of.chunk.finish(of.slot);
         self.reader.heal_bad(of.chunk);
-        of.chunk.serve_if_adopted(self.volume.min_copies());
+        of.chunk.serve_if_adopted();
         debug!(chunk = %of.chunk.id, node = %of.session.node, "up to date");
         self.volume.changed.notify();
         is_finished
@@ -184,7 +185,29 @@ impl<R: Runtime, C: Cluster> Resync<R, C> {
         let (epoch, settled) = (self.volume.epoch(), Settled::of(chunk, self.volume.epoch()));
         let different = differences(&theirs, &ours, &self.volume.versions.keep(), |e| settled.includes(e));
         let newest: Vec<_> = theirs.iter().filter(|e| e.seq.epoch() == epoch).map(|e| (e.block, e.version)).collect();
-        of.is_live() && chunk.compared(slot, doubtful, &different, &newest)
+        of.is_live() && chunk.compared(slot, doubtful, &different, &newest) && chunk.set_unchecked(slot, above)
+    }
+
+    /// The member or its source may lack entries below their commit points. If their digests still differ, for this
+    /// reason or because guests write, those entries are compared too.
+    async fn check(&self, of: &Behind<'_>) -> bool {
+        let (chunk, slot) = (of.chunk, of.slot);
+        // It may be the only source itself.
+        let Some(source) = chunk.to_compare_with(slot) else { return chunk.set_unchecked(slot, Seq::ZERO) };
+        let Ok(theirs) = self.peers.digest(chunk, slot).await else { return false };
+        let Ok(ours) = self.peers.digest(chunk, source).await else { return false };
+        if theirs != ours && !crate::mutant!("a late copy adopts a different digest") {
+            let paced = if chunk.is_served() { Some(self.volume.pace.begin().await) } else { None };
+            let (committed, members) = (chunk.unchecked(slot), [source, slot]);
+            let merged = merge(&self.volume, &self.peers, chunk, &members, committed).await;
+            if let Some(paced) = paced {
+                paced.end(0).await;
+            }
+            if merged.is_none() {
+                return false;
+            }
+        }
+        of.is_live() && chunk.set_unchecked(slot, Seq::ZERO)
     }
 
     /// Copies entries of one version from another member. What cannot be copied stays noted as missing.

@@ -123,6 +123,7 @@ impl<R: Runtime, C: Cluster> RetiredReplicas<R, C> {
             }
         }
         let change = |(chunk, retired): (&Rc<Chunk>, &Retired)| ReplicaChange {
+            quorum: None,
             index: chunk.index,
             config: chunk.config(),
             remove: self.unneeded(chunk, retired),

@@ -1,7 +1,7 @@
 //! Scrubbing: every block of every copy is read back now and then, and the copies are compared by digest, while guests
 //! go on. What is found bad is copied from another member.
 
-use super::compare::{Settled, are_alike};
+use super::compare::merge;
 use crate::gateway::chunk::{Chunk, Pack, Slot, Swap};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::io::Reader;
@@ -12,17 +12,12 @@ use crate::ports::Runtime;
 use crate::sync::join_all;
 use levee_proto::BLOCKS_PER_CHUNK;
 use levee_proto::units::BLOCK_SIZE;
-use levee_proto::wire::{Digest, MAX_BLOCKS};
+use levee_proto::wire::MAX_BLOCKS;
 use std::rc::Rc;
 use std::time::Duration;
-use tracing::warn;
 
 /// Before another attempt at a copy that could not be read.
 const RETRY: Duration = Duration::from_secs(1);
-/// Attempts at comparing the digests of a chunk that is being written to.
-const QUIET_ATTEMPTS: u32 = 20;
-/// Between them.
-const QUIET_PAUSE: Duration = Duration::from_millis(50);
 
 /// What one pass over a volume found.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -126,7 +121,8 @@ impl<R: Runtime, C: Cluster> Scrub<R, C> {
                 found.skipped += 1;
             }
         }
-        self.compare_digests(chunk, found).await
+        self.compare(chunk, found).await;
+        Ok(())
     }
 
     async fn scrub_pack(&self, chunk: &Chunk, pack: &Pack, found: &mut Scrubbed) {
@@ -172,41 +168,16 @@ impl<R: Runtime, C: Cluster> Scrub<R, C> {
         Ok(true)
     }
 
-    /// Compares the copies of a chunk at a moment in which nothing is written to it.
-    async fn compare_digests(&self, chunk: &Rc<Chunk>, found: &mut Scrubbed) -> Result<(), Stopped> {
-        for _ in 0..QUIET_ATTEMPTS {
-            self.volume.check_stopped()?;
-            let Some(before) = chunk.quiet() else {
-                self.volume.rt.sleep(QUIET_PAUSE).await;
-                continue;
-            };
-            let members: Vec<Slot> = chunk.members().into_iter().map(|(slot, _)| slot).collect();
-            let scans = join_all(members.iter().map(|slot| self.peers.scan(chunk, *slot, 0..0, Waits::Nobody))).await;
-            if chunk.quiet() != Some(before) {
-                continue;
-            }
-            let digests = scans.into_iter().map(|scanned| Some(scanned.ok()?.digest));
-            let Some(digests) = digests.collect::<Option<Vec<Digest>>>() else { return Ok(()) };
-            let alike = |d: &Digest| digests.iter().filter(|o| *o == d).count();
-            let Some(agreed) = digests.iter().copied().max_by_key(alike) else { return Ok(()) };
-            let Some(model) = digests.iter().position(|d| *d == agreed).map(|at| members[at]) else { return Ok(()) };
-            for (slot, _) in members.iter().zip(&digests).filter(|(_, d)| **d != agreed) {
-                let settled = Settled::of(chunk, self.volume.epoch());
-                let is_settled = |e: &_| settled.includes(e);
-                if are_alike(&self.volume, &self.peers, chunk, [*slot, model], is_settled).await
-                    || chunk.quiet() != Some(before)
-                {
-                    continue;
-                }
-                found.different += 1;
-                warn!(volume = %self.volume.name(), chunk = %chunk.id, "a copy differs from the others");
-                if alike(&agreed) * 2 > digests.len() {
-                    chunk.compare_again(*slot);
-                    self.peers.session_of(chunk, *slot).changed.notify();
-                }
-            }
-            return Ok(());
+    /// Compares the copies of a chunk: by digest if nothing is written meanwhile, else entry by entry.
+    async fn compare(&self, chunk: &Rc<Chunk>, found: &mut Scrubbed) {
+        let members: Vec<Slot> = chunk.members().into_iter().map(|(slot, _)| slot).collect();
+        let members: Vec<Slot> = members.into_iter().filter(|slot| chunk.look(*slot, |m| m.is_good())).collect();
+        let digests = join_all(members.iter().map(|slot| self.peers.digest(chunk, *slot))).await;
+        let Ok(digests) = digests.into_iter().collect::<Result<Vec<_>, _>>() else { return };
+        if digests.iter().any(|digest| *digest != digests[0]) {
+            let held = chunk.held_up_to(self.volume.epoch());
+            let lacking = merge(&self.volume, &self.peers, chunk, &members, held).await;
+            found.different += lacking.map_or(0, |lacking| lacking.len() as u64);
         }
-        Ok(())
     }
 }

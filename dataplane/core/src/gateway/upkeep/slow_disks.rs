@@ -165,7 +165,7 @@ impl<R: Runtime, C: Cluster> SlowDisks<R, C> {
                     true
                 }
                 Stage::InDoubt => !self.takeover.has_quorum_without(c, Some(slot)),
-                _ => c.needs(slot, self.volume.min_copies(), &slow),
+                _ => c.needs(slot, self.volume.is_pair(), &slow),
             }
         };
         self.volume.chunks.at(std::iter::from_fn(move || suspects.pop_first())).filter(needs)

@@ -1,7 +1,7 @@
 //! Comparing all copies of a volume, by digest and by content.
 
-use super::compare::are_alike;
-use crate::gateway::chunk::{Chunk, Held, Mode, Slot, Swap};
+use super::compare::merge;
+use crate::gateway::chunk::{Chunk, Held, Mode, Slot, Slots, Swap};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::io::Reader;
 use crate::gateway::packs::Packs;
@@ -11,7 +11,6 @@ use crate::ports::Runtime;
 use crate::sync::{join_all, timeout};
 use levee_proto::BLOCKS_PER_CHUNK;
 use levee_proto::api::{MAX_MISMATCHES, VerifyEvent, VerifyMismatch, VerifyReport};
-use levee_proto::wire::Digest;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -112,19 +111,22 @@ impl<R: Runtime, C: Cluster> Verify<R, C> {
             drop(held);
             self.volume.rt.sleep(POLL).await;
         };
-        let agreed = most_common(scans.iter().flatten().map(|s| s.digest));
-        let has_agreed = |s: &Result<Scanned, String>| s.as_ref().is_ok_and(|s| Some(s.digest) == agreed);
-        let model = scans.iter().position(has_agreed).map(|at| members[at].0);
+        let scanned = || members.iter().zip(&scans).filter_map(|((slot, _), scan)| Some((*slot, scan.as_ref().ok()?)));
+        // Digests also differ in entries that only some have pruned.
+        let (slots, digests): (Vec<Slot>, Vec<_>) = scanned().map(|(slot, scan)| (slot, scan.digest)).unzip();
+        let lacking = match digests.iter().all(|digest| *digest == digests[0]) {
+            true => Some(Slots::NONE),
+            false => merge(&self.volume, &self.peers, chunk, &slots, chunk.held_up_to(self.volume.epoch())).await,
+        };
         for ((slot, place), scan) in members.iter().zip(&scans) {
-            let problem = match scan {
-                Err(why) => why.clone(),
-                Ok(s) if !s.bad.is_empty() => {
+            let problem = match (scan, lacking) {
+                (Err(why), _) => why.clone(),
+                (Ok(s), _) if !s.bad.is_empty() => {
                     format!("{} blocks do not match their checksums: {}", s.bad.len(), named(&s.bad))
                 }
-                Ok(s) if Some(s.digest) == agreed => continue,
-                // Digests tell of entries that only some have pruned, too.
-                Ok(_) if self.is_alike(chunk, *slot, model.unwrap_or(*slot)).await => continue,
-                Ok(_) => "it differs from the other copies".to_string(),
+                (Ok(_), None) => "it could not be compared with the other copies".to_string(),
+                (Ok(_), Some(lacking)) if lacking.contains(*slot) => "it differs from the other copies".to_string(),
+                (Ok(_), Some(_)) => continue,
             };
             let (chunk_index, node, disk) = (chunk.index, place.node, place.disk);
             note(report, VerifyMismatch { chunk_index, node, disk, problem });
@@ -158,11 +160,6 @@ impl<R: Runtime, C: Cluster> Verify<R, C> {
         }
     }
 
-    /// No write is under way, and all copies that were scanned are current: what they hold is decided.
-    async fn is_alike(&self, chunk: &Chunk, slot: Slot, other: Slot) -> bool {
-        are_alike(&self.volume, &self.peers, chunk, [slot, other], |_| true).await
-    }
-
     /// Has a copy read back; else why that was not possible.
     async fn scan(&self, chunk: &Chunk, slot: Slot) -> Result<Scanned, String> {
         if !chunk.look(slot, |m| m.is_live()) {
@@ -191,11 +188,6 @@ fn named(blocks: &[u32]) -> String {
     let shown = &blocks[..blocks.len().min(MAX_NAMED)];
     let more = if shown.len() < blocks.len() { " and others" } else { "" };
     format!("{shown:?}{more}")
-}
-
-fn most_common(digests: impl Iterator<Item = Digest>) -> Option<Digest> {
-    let all: Vec<Digest> = digests.collect();
-    all.iter().copied().max_by_key(|d| all.iter().filter(|o| *o == d).count())
 }
 
 #[cfg(test)]

@@ -29,8 +29,8 @@ impl<R: Runtime> Volume<R> {
         let frozen = Version(head.0.saturating_sub(1));
         let pruning = (head > Version::FIRST).then_some((told.number, told.prune));
         let versions = VersionContext { frozen, pending: told.pending.unwrap_or(frozen), pruning };
-        let (copies, min_copies) = (self.copies().into(), self.min_copies());
-        let context = Context { epoch: self.epoch(), copies, min_copies, versions };
+        let (copies, durability) = (self.copies().into(), self.durability());
+        let context = Context { epoch: self.epoch(), copies, durability, versions };
         self.chunks.census(context, &self.leaving.borrow(), catch_up)
     }
 

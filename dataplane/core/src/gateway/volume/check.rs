@@ -1,6 +1,6 @@
 //! Whether what the meta server says of a volume makes sense.
 
-use levee_proto::api::{ChunkInfo, MAX_COPIES, OpenedVolume, VolumeVersions};
+use levee_proto::api::{ChunkInfo, MAX_COPIES, OpenedVolume, VolumeVersions, WriteQuorum};
 use levee_proto::units::MAX_EXISTING_VOLUME_SIZE;
 use levee_proto::{BLOCK_SIZE, DiskId, ReplicaId};
 use std::collections::BTreeSet;
@@ -33,8 +33,13 @@ pub fn check_size(size: u64) -> Result<(), Invalid> {
 
 /// Whether the volume can have the number of copies that these versions name.
 pub fn check_copies(volume: &OpenedVolume, versions: &VolumeVersions) -> Result<(), Invalid> {
-    let is_valid = versions.copies.is_none_or(|copies| (volume.min_copies..=MAX_COPIES).contains(&copies));
+    let min_copies = versions.min_copies.unwrap_or(volume.min_copies);
+    let is_valid = min_copies > 0 && (min_copies..=MAX_COPIES).contains(&versions.copies.unwrap_or(volume.copies));
     Invalid::unless(is_valid, "its copies are out of range")
+}
+
+pub fn quorum_of(volume: &OpenedVolume, chunk: &ChunkInfo) -> WriteQuorum {
+    chunk.quorum.unwrap_or(WriteQuorum::Any(volume.min_copies))
 }
 
 /// Whether chunks fit the volume, which has `size` bytes by now.
@@ -42,8 +47,11 @@ pub fn check_chunks(volume: &OpenedVolume, size: u64, chunks: &[ChunkInfo]) -> R
     let count = volume.geometry.chunk_count(size);
     for c in chunks {
         // A response can reflect a change of the number of copies that the gateway has not received yet.
-        let copies = usize::from(volume.min_copies)..=usize::from(MAX_COPIES) + 1;
-        if c.index >= count || !copies.contains(&c.replicas.len()) {
+        let has_quorum = match quorum_of(volume, c) {
+            WriteQuorum::Any(nodes) => (1..=c.replicas.len()).contains(&nodes.into()),
+            only @ WriteQuorum::Only(_) => only.is_met_by(c.replicas.iter().copied()),
+        };
+        if c.index >= count || !has_quorum || c.replicas.len() > usize::from(MAX_COPIES) + 1 {
             return Err(Invalid(format!("chunk {} has a wrong index or number of copies", c.chunk)));
         }
         let disks: BTreeSet<DiskId> = c.replicas.iter().map(|r| r.disk).collect();

@@ -20,9 +20,26 @@ pub struct Health {
     pub waiting: u32,
     /// Of these: empty chunks whose replicas are being created. It is normal for them, and over in a moment.
     pub new: u32,
+    /// Of the waiting ones: chunks whose takeover has not decided their state.
+    pub undecided: u32,
 }
 
 impl Health {
+    /// Chunks with too few good copies or fragments, as reported and recorded.
+    pub fn degraded_chunks(&self) -> u32 {
+        self.short + self.waiting - self.new
+    }
+
+    /// Of these: chunks that cannot be written, or not even be read, before more copies can be reached.
+    pub fn waiting_chunks(&self) -> u32 {
+        self.unwritable + self.waiting - self.new
+    }
+
+    /// Chunks that have all their copies, and one more that is being made.
+    pub fn moving_chunks(&self) -> u32 {
+        self.degraded - self.short
+    }
+
     /// Whether each chunk has all its copies, up to date.
     pub fn is_whole(&self) -> bool {
         self.degraded + self.waiting == 0
@@ -53,6 +70,7 @@ impl<R: Runtime> Volume<R> {
             unwritable: count(Mark::Unwritable),
             waiting: unserved + new.len() as u32,
             new: new.len() as u32,
+            undecided: count(Mark::InDoubt),
         }
     }
 

@@ -19,11 +19,12 @@ pub use failure::{Failure, Unread};
 pub use health::Health;
 pub use versions::{Versions, check_versions, has_deletions, live_views};
 
-use super::chunk::{Chunk, ChunkTable, Leaving, Positions, Stage};
+use super::chunk::{Chunk, ChunkTable, Durability, Leaving, Positions, Stage};
 use crate::ports::Runtime;
 use crate::sync::{Event, Listener, timeout};
+use check::quorum_of;
 use ciphers::Ciphers;
-use levee_proto::api::OpenedVolume;
+use levee_proto::api::{ChunkInfo, OpenedVolume, is_pair};
 use levee_proto::units::Extent;
 use levee_proto::wire::MAX_SUMMARIES;
 use levee_proto::{Epoch, NodeId, Seq, VolumeId};
@@ -161,7 +162,7 @@ impl<R: Runtime> Volume<R> {
             options,
         };
         for info in chunks {
-            volume.chunks.add(&info, false, volume.versions.head()).note_retired(&info, false);
+            volume.add_chunk(&info, false).note_retired(&info, false);
         }
         let orders = volume.opened.versions.scrub.as_deref();
         volume.suspects.follow(orders, &volume.chunks);
@@ -186,8 +187,20 @@ impl<R: Runtime> Volume<R> {
         self.versions.told().copies.unwrap_or(self.opened.copies)
     }
 
-    pub fn min_copies(&self) -> usize {
-        usize::from(self.opened.min_copies)
+    /// None while the meta servers record no quorums.
+    pub fn durability(&self) -> Option<Durability> {
+        let min_copies = self.versions.told().min_copies?;
+        Some(Durability { min_copies, is_pair: is_pair(self.copies()) })
+    }
+
+    /// Whether it has two copies, and goes on with one.
+    pub fn is_pair(&self) -> bool {
+        self.durability().is_some_and(|durability| durability.is_pair)
+    }
+
+    /// Takes in a chunk as the meta server describes it. `is_new`: it was just allocated.
+    pub fn add_chunk(&self, info: &ChunkInfo, is_new: bool) -> Rc<Chunk> {
+        self.chunks.add(info, quorum_of(&self.opened, info), is_new, self.versions.head())
     }
 
     /// Bytes.

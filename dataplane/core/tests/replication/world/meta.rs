@@ -77,6 +77,7 @@ impl World {
             salvage: None,
             confirm_reads: false,
             serial: None,
+            baseline: None,
             read_only: volume.read_only,
             encryption: self.encryption(id),
         }
@@ -429,6 +430,7 @@ impl World {
                 replicas: (0..3).map(place).collect(),
                 pack: None,
                 retired: Vec::new(),
+                quorum: None,
             };
             chunks.entry(index).or_insert(info).clone()
         });

@@ -124,6 +124,7 @@ impl World {
             replicas: replicas.collect(),
             pack: Some(Box::new(pack)),
             retired: Vec::new(),
+            quorum: None,
         };
         self.0.volumes.borrow_mut().get_mut(&id).unwrap().chunks.insert(index, new);
         old.replicas.iter().for_each(|place| self.delete(old.chunk, *place));

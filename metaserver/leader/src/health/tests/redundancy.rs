@@ -299,7 +299,13 @@ fn a_replacement_counts_as_incomplete_before_its_gateway_reports_it() {
     scene.beats.insert(4, beat(4));
     let (volume, alive) = (scene.state.volume(V).unwrap(), BTreeSet::from_iter(scene.state.node_ids()));
     let (index, chunk) = volume.chunks.iter().next().unwrap();
-    let change = ReplicaChange { index: *index, config: chunk.config, remove: vec![chunk.replicas[1].replica], add: 1 };
+    let change = ReplicaChange {
+        index: *index,
+        config: chunk.config,
+        remove: vec![chunk.replicas[1].replica],
+        add: 1,
+        quorum: None,
+    };
     let request = ChangeReplicas { epoch: volume.epoch, changes: vec![change] };
     scene.apply(Placing::new("v", request, alive).into());
     scene.pass(TICK);
@@ -315,7 +321,7 @@ fn after_forced_removal() -> Scene {
     let (volume, alive) = (scene.state.volume(V).unwrap(), BTreeSet::from_iter(scene.state.node_ids()));
     let (index, chunk) = volume.chunks.iter().next().unwrap();
     let old = *chunk.replicas.iter().find(|it| it.node != NodeId(1)).unwrap();
-    let change = ReplicaChange { index: *index, config: chunk.config, remove: vec![old.replica], add: 1 };
+    let change = ReplicaChange { index: *index, config: chunk.config, remove: vec![old.replica], add: 1, quorum: None };
     let request = ChangeReplicas { epoch: volume.epoch, changes: vec![change] };
     scene.apply(RemoveDisk { disk: old.disk, force: true }.into());
     scene.apply(Placing::new("v", request, alive).into());
@@ -357,7 +363,7 @@ fn a_degraded_volume_stays_a_problem_until_its_new_gateway_reports() {
 #[test]
 fn a_chunk_that_could_not_be_taken_over_stays_blocked_after_the_detach() {
     let mut scene = Scene::recording();
-    scene.close(scene.findings(V, Flaws { waiting_chunks: 1, ..behind(&[3]) }));
+    scene.close(scene.findings(V, Flaws { undecided_chunks: 1, ..behind(&[3]) }));
     scene.beats.remove(&3);
     scene.set_disk(3, DiskState::Dead);
     scene.pass(DOWN * 2);

@@ -1,6 +1,6 @@
 //! What is not known to be complete, or is known to be damaged: see [`crate::volumes::findings`].
 
-use levee_proto::api::Flaws;
+use levee_proto::api::{Baseline, Flaws};
 use levee_proto::{Epoch, NodeId, Version};
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +24,13 @@ pub struct Doubt {
     /// The version at which a replicator has rewritten the whole volume. It hides older losses.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rewritten: Option<Version>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordedBaseline {
+    pub baseline: Baseline,
+    /// Milliseconds since 1970.
+    pub recorded_ms: u64,
 }
 
 /// How far a volume has been scrubbed. Times are milliseconds since 1970.

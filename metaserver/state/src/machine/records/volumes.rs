@@ -1,7 +1,7 @@
 //! Volumes and their chunks.
 
 use super::chunk_map::ChunkMap;
-use super::doubts::ScrubPosition;
+use super::doubts::{RecordedBaseline, ScrubPosition};
 use super::iscsi::IscsiAccess;
 use crate::machine::records::encryption::VolumeKey;
 use crate::machine::records::history::{History, NO_HISTORY, Parent, Snapshot};
@@ -10,7 +10,7 @@ use crate::machine::records::qos::QosChoice;
 use crate::machine::refusals::fenced;
 use levee_proto::api::{
     ChunkInfo, ColdInfo, DEFAULT_PROJECT, DiskClass, IMAGE_SNAPSHOT, ImageInfo, LastBackup, PackInfo, Problem,
-    ReplicaPlace, SnapshotState, TemporaryUse, Tenure, Writer,
+    ReplicaPlace, SnapshotState, TemporaryUse, Tenure, WriteQuorum, Writer,
 };
 use levee_proto::{BLOCK_SIZE, ChunkId, ConfigNo, DiskId, Epoch, Geometry, NodeId, Version, View, VolumeId};
 use serde::{Deserialize, Serialize, Serializer};
@@ -117,6 +117,9 @@ pub struct Volume {
     /// Replaces the default identifiers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity: Option<Box<levee_proto::api::DiskIdentity>>,
+    /// See [`crate::volumes::findings`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub baseline: Option<Box<RecordedBaseline>>,
 }
 
 /// An unfinished change of a volume's class or copies.
@@ -219,7 +222,12 @@ impl Volume {
             replication: None,
             iscsi: None,
             scrub: None,
+            baseline: None,
         }
+    }
+
+    pub fn quorum_of(&self, chunk: &Chunk) -> WriteQuorum {
+        chunk.quorum.unwrap_or(WriteQuorum::Any(self.min_copies))
     }
 
     pub fn has_initiators(&self) -> bool {
@@ -425,12 +433,23 @@ pub struct Chunk {
     /// See [`crate::placement::packs`].
     #[serde(default)]
     pub pack: Option<Box<PackInfo>>,
+    /// None: any of the volume's `min_copies`. See [`crate::placement::quorums`].
+    #[serde(default)]
+    pub quorum: Option<WriteQuorum>,
 }
 
 impl Chunk {
     pub fn info(&self, index: u32) -> ChunkInfo {
         let (replicas, pack) = (self.replicas.clone(), self.pack.clone());
-        ChunkInfo { index, chunk: self.id, config: self.config, replicas, pack, retired: Vec::new() }
+        ChunkInfo {
+            index,
+            chunk: self.id,
+            config: self.config,
+            replicas,
+            pack,
+            retired: Vec::new(),
+            quorum: self.quorum,
+        }
     }
 
     /// Its replicas, and the fragments of its pack.
@@ -470,10 +489,15 @@ pub(crate) fn fragment_places(pack: &PackInfo) -> impl Iterator<Item = (ChunkId,
 impl Serialize for Chunk {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let replicas: Vec<_> = self.replicas.iter().map(|r| (r.replica, r.node, r.disk)).collect();
-        let Some(pack) = &self.pack else { return (self.id, self.config, replicas).serialize(serializer) };
-        let fragments: Vec<_> = pack.fragments.iter().map(|f| (f.number, f.replica, f.node, f.disk, f.class)).collect();
-        let code = (pack.code.data, pack.code.parity);
-        let pack = (pack.id, code, pack.version, pack.data_blocks, pack.fragment_blocks, fragments);
-        (self.id, self.config, replicas, pack).serialize(serializer)
+        let pack = self.pack.as_ref().map(|pack| {
+            let fragments = pack.fragments.iter().map(|f| (f.number, f.replica, f.node, f.disk, f.class));
+            let code = (pack.code.data, pack.code.parity);
+            (pack.id, code, pack.version, pack.data_blocks, pack.fragment_blocks, fragments.collect::<Vec<_>>())
+        });
+        match (pack, self.quorum) {
+            (None, None) => (self.id, self.config, replicas).serialize(serializer),
+            (pack, None) => (self.id, self.config, replicas, pack).serialize(serializer),
+            (pack, quorum) => (self.id, self.config, replicas, pack, quorum).serialize(serializer),
+        }
     }
 }

@@ -132,6 +132,7 @@ pub fn change_alive(
         config: chunk.config,
         remove: remove.to_vec(),
         add: *add,
+        quorum: None,
     };
     let request = ChangeReplicas { epoch, changes: changes.iter().map(change).collect() };
     let answer = state.apply(&Placing::new(name, request, alive))?;

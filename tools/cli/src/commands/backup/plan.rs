@@ -41,7 +41,8 @@ impl Plan {
         if copies < wanted {
             note(format!("has {copies} instead of {wanted} copies: this cluster has too few nodes"));
         }
-        let min_copies = min_copies_for(copies, args.min_copies.or(settings.min_copies.map(|min| min.min(copies))))?;
+        let inherited = settings.copies.zip(settings.min_copies).map(|before| inherited_min_copies(before, copies));
+        let min_copies = min_copies_for(copies, args.min_copies.or(inherited))?;
         if args.lazy && settings.class.is_some() {
             note("is not restricted to its class of disks: that needs a full restore".into());
         } else if let Some(class) =

@@ -30,7 +30,7 @@ options:
     description: Copies of every block. After a change, they are added or removed in the background.
     type: int
   min_copies:
-    description: Copies that must be durable before a write is acknowledged. It cannot be changed later.
+    description: Copies that must be durable before a write is acknowledged.
     type: int
   encrypt:
     description: Whether the volume must be encrypted. It cannot be encrypted later.
@@ -142,12 +142,13 @@ def plan_creation(plan, params):
 
 def plan_update(plan, resource, params):
     name, size = params["name"], params["size"]
-    if plan.set(min_copies=params["min_copies"], encrypt=params["encrypt"] or None):
-        refuse(f"`min_copies` and `encrypt` of volume '{name}' cannot be changed: clone a snapshot of it")
-    if plan.set(copies=params["copies"]):
-        if params["copies"] < plan.before["min_copies"]:
-            refuse(f"volume '{name}' needs {plan.before['min_copies']} copies for each write: raise `copies`")
-        plan.request("PATCH", resource, {"copies": params["copies"]})
+    if plan.set(encrypt=params["encrypt"] or None):
+        refuse(f"`encrypt` of volume '{name}' cannot be changed: clone a snapshot of it")
+    durability = given(copies=params["copies"], min_copies=params["min_copies"])
+    if plan.set(**durability):
+        if plan.after["copies"] < plan.after["min_copies"]:
+            refuse(f"volume '{name}' needs {plan.after['min_copies']} copies for each write: raise `copies`")
+        plan.request("PATCH", resource, durability)
     if plan.set(size=size):
         if size < plan.before["size"]:
             refuse(f"volume '{name}' has {plan.before['size']} bytes, and is never shrunk: raise `size`")

@@ -74,7 +74,7 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
             crate::reached!("pack merged");
         }
         info!(volume = %self.volume.name(), chunk = %old.id, "packed; its successor is chunk {}", info.chunk);
-        let successor = self.volume.chunks.add(info, true, self.volume.versions.head());
+        let successor = self.volume.add_chunk(info, true);
         old.set_swap(Swap::Done);
         old.end(self.volume.rt.now());
         if let Some(pack) = &successor.pack {
