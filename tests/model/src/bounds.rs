@@ -15,13 +15,15 @@ pub struct Budget {
     pub pages: u8,
     /// Changes of the replica set; in the pack model, packs that are begun.
     pub changes: u8,
+    /// Changes of the write quorum.
+    pub quorums: u8,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
     /// Members of the first config (R).
     pub copies: usize,
-    /// Members that have an acknowledged write (m).
+    /// Members that have an acknowledged write (m), until the write quorum changes.
     pub min: usize,
     /// Nodes that are in no config at first.
     pub spares: usize,
@@ -35,7 +37,8 @@ pub struct Bounds {
 impl Bounds {
     /// R and m with one block, and nothing that goes wrong but gateways.
     pub const fn of(copies: usize, min: usize) -> Bounds {
-        let budget = Budget { writes: 2, discards: 0, losses: 0, restarts: 0, damages: 0, pages: 0, changes: 0 };
+        let budget =
+            Budget { writes: 2, discards: 0, losses: 0, restarts: 0, damages: 0, pages: 0, changes: 0, quorums: 0 };
         Bounds { copies, min, spares: 0, blocks: 1, epochs: 3, budget, buffered: false }
     }
 

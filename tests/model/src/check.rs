@@ -97,15 +97,18 @@ fn reads_are_right(world: &World, rules: Rules) -> bool {
 
 /// Whatever quorum of the present config answers, the newest acknowledged state is in what it decides.
 fn takeovers_find_all(world: &World, bounds: &Bounds, rules: Rules) -> bool {
-    let members: Vec<Answer> = world.nodes.iter().filter(|n| n.member).map(|n| n.replica.answer()).collect();
+    let members: Vec<(bool, Answer)> =
+        world.nodes.iter().filter(|n| n.member).map(|n| (n.sole, n.replica.answer())).collect();
+    let quorum = world.meta.quorum.at_takeover(bounds, rules);
     (1..1u32 << members.len()).all(|chosen| {
-        let answers = members.iter().enumerate().filter(|(i, _)| chosen & (1 << i) != 0).map(|(_, a)| a);
-        if answers.clone().count() < bounds.min
-            || !is_quorum(answers.clone(), world.meta.config, members.len(), bounds, rules)
-        {
+        let all =
+            members.iter().enumerate().map(|(i, (sole, answer))| (*sole, (chosen & (1 << i) != 0).then_some(answer)));
+        let reached = all.clone().filter(|(_, answer)| answer.is_some()).map(|(sole, _)| sole);
+        let responses = all.clone().map(|(sole, answer)| (sole, answer.copied()));
+        if !quorum.can_adopt(reached, bounds) || !is_quorum(responses, world.meta.config, quorum, rules) {
             return true;
         }
-        let decided = decide(answers, rules);
+        let decided = decide(all.filter_map(|(_, answer)| answer), rules);
         decided.iter().zip(&world.spec.truth).all(|(d, t)| d.value() == t.value() || d.seq > t.seq)
     })
 }
@@ -141,15 +144,20 @@ fn commit_points_hold(world: &World) -> bool {
 /// Nothing can happen any more: the newest gateway serves, and no write is open. (If too much was lost, it has to
 /// wait.)
 pub fn is_settled(world: &World, setup: &Setup) -> bool {
-    let Setup { bounds, rules, .. } = setup;
-    let answers = world.nodes.iter().filter(|n| n.member).map(|n| n.replica.answer()).collect::<Vec<_>>();
-    if !is_quorum(answers.iter(), world.meta.config, answers.len(), bounds, *rules) {
+    let members = world.nodes.iter().filter(|n| n.member).map(|n| (n.sole, Some(n.replica.answer())));
+    if !is_quorum(members, world.meta.config, world.meta.quorum, setup.rules) {
         return true;
     }
     let Some(g) = (0..world.gateways.len()).rev().find(|g| world.gateways[*g].epoch == world.meta.epoch) else {
         return false;
     };
     let gateway = &world.gateways[g];
+    // A decision is final for its epoch. If its only known holder loses entries, the next gateway has to decide.
+    let has_lost_holder = world.left.damages < setup.bounds.budget.damages
+        && world.members(g).all(|n| n.views[g].compare || !n.views[g].dirty.is_empty());
+    if gateway.stage == Stage::Adopting && gateway.quorum.lets_one_adopt(&setup.bounds) && has_lost_holder {
+        return true;
+    }
     let current = world.members(g).all(|n| n.views[g].live && n.views[g].is_current());
     gateway.stage == Stage::Served && gateway.ops.is_empty() && current
 }

@@ -5,7 +5,7 @@
 
 use crate::check::{self, Invariant};
 use crate::explore::is_stuck;
-use crate::gateway::{Change, Stage};
+use crate::gateway::{Change, Gateway, Stage};
 use crate::replica::Replica;
 use crate::steps::Step;
 use crate::world::{Node, Setup, World};
@@ -80,15 +80,20 @@ fn describe(node: &Node) -> String {
     text
 }
 
+fn part(verb: &str, mask: u8) -> String {
+    if mask == 0 { String::new() } else { format!(" {verb} {}", node_names(mask)) }
+}
+
+fn gateway_name(gateway: &Gateway) -> String {
+    let number = gateway.incarnation;
+    match gateway.epoch == number {
+        true => format!("gateway {number}"),
+        false => format!("gateway {number} (epoch {})", gateway.epoch),
+    }
+}
+
 fn words(before: &World, after: &World, step: Step) -> String {
-    let gateway = |g: usize| {
-        let gateway = &before.gateways[g];
-        let number = gateway.incarnation;
-        match gateway.epoch == number {
-            true => format!("gateway {number}"),
-            false => format!("gateway {number} (epoch {})", gateway.epoch),
-        }
-    };
+    let gateway = |g: usize| gateway_name(&before.gateways[g]);
     let op = |g: usize, op: u8| {
         before.gateways[g].op(op).map_or(String::new(), |op| format!("{:?} of block {}", op.entry, op.block))
     };
@@ -97,6 +102,7 @@ fn words(before: &World, after: &World, step: Step) -> String {
         Step::Open => format!("gateway {} opens the volume: epoch {}", after.meta.incarnations, after.meta.epoch),
         Step::Fence { g, i } => format!("{} fences {}", gateway(g), node_name(i)),
         Step::Reconcile { g } => format!("{} reconciles the members that have answered", gateway(g)),
+        Step::DecideAlone { g, i } => format!("{} settles on the state that {} holds", gateway(g), node_name(i)),
         Step::Place { g, i, block } => {
             format!("{} brings block {block} of {} to the reconciled state", gateway(g), node_name(i))
         }
@@ -116,9 +122,11 @@ fn words(before: &World, after: &World, step: Step) -> String {
             format!("{} reads block {block} of {} for {}", gateway(g), node_name(from), node_name(i))
         }
         Step::Copy { g, i, block } => format!("{}'s copy of block {block} reaches {}", gateway(g), node_name(i)),
+        Step::AttestQuorum { g, quorum, attested } => {
+            format!("{} attests {} for the write quorum {quorum:?}", gateway(g), node_names(attested))
+        }
+        Step::Duplicate { g, at } => format!("a duplicate of change {} of {} is committed", at + 1, gateway(g)),
         Step::Attest { g, drop, add } => {
-            let part =
-                |verb: &str, mask| if mask == 0 { String::new() } else { format!(" {verb} {}", node_names(mask)) };
             format!("{} begins to change the replica set:{}{}", gateway(g), part("without", drop), part("with", add))
         }
         Step::Ask { g } => format!("{} asks the meta server for the change", gateway(g)),

@@ -37,7 +37,14 @@ impl Model for Setup {
     }
 
     fn properties(&self) -> Vec<Property<Setup>> {
-        vec![Property::always(SAFE, |setup, world| check::broken(world, setup).is_none() && !is_stuck(world, setup))]
+        let is_safe = |setup: &Setup, world: &World| check::broken(world, setup).is_none() && !is_stuck(world, setup);
+        let mut all = vec![Property::always(SAFE, is_safe)];
+        if self.bounds.copies == 2 && self.bounds.budget.quorums > 0 && self.bounds.epochs > 1 {
+            all.push(Property::sometimes("a successor writes without a member", |_, world: &World| {
+                world.has_failed_over()
+            }));
+        }
+        all
     }
 }
 

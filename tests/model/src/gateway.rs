@@ -4,8 +4,9 @@
 //! is alive, deposed, and slow: it can do what those requests do, whenever they arrive. So each request is one step
 //! from gateway to replica and back, and only what a gateway sent and has since forgotten is kept by the network.
 
-use crate::bounds::Bounds;
+use crate::meta::Meta;
 use crate::order::{Blocks, Entry, Epoch, MAX_BLOCKS, Set};
+use crate::quorum::{Duplicate, Quorum};
 use crate::replica::Answer;
 use crate::rules::{Rule, Rules};
 
@@ -13,12 +14,12 @@ use crate::rules::{Rule, Rules};
 pub enum Stage {
     /// Nothing is decided in this epoch.
     InDoubt,
-    /// The state is decided, and at least `min_copies` members durably hold it.
+    /// The state is decided, and a write quorum durably holds it, or the one member that may adopt alone.
     Adopting,
     Served,
 }
 
-/// How far a change of the replica set is, as its gateway sees it.
+/// How far a change of the replica set or of the write quorum is, as its gateway sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Change {
     None,
@@ -53,6 +54,7 @@ pub struct Gateway {
     pub incarnation: u8,
     /// The config that it knows.
     pub config: u8,
+    pub quorum: Quorum,
     pub stage: Stage,
     /// An attempt to reconcile changed a member: what that one said when it was fenced is outdated.
     pub touched: bool,
@@ -61,12 +63,27 @@ pub struct Gateway {
     pub next: u8,
     pub ops: Vec<Op>,
     pub change: Change,
+    /// What the change asks for, unless it is one of the replica set.
+    pub wanted_quorum: Option<Quorum>,
+    pub duplicates: Vec<Duplicate>,
 }
 
 impl Gateway {
-    pub fn new(epoch: Epoch, incarnation: u8, config: u8) -> Gateway {
-        let (stage, change) = (Stage::InDoubt, Change::None);
-        Gateway { epoch, incarnation, config, stage, touched: false, target: None, next: 1, ops: vec![], change }
+    pub fn new(meta: &Meta, quorum: Quorum) -> Gateway {
+        Gateway {
+            epoch: meta.epoch,
+            incarnation: meta.incarnations,
+            config: meta.config,
+            quorum,
+            stage: Stage::InDoubt,
+            touched: false,
+            target: None,
+            next: 1,
+            ops: vec![],
+            change: Change::None,
+            wanted_quorum: None,
+            duplicates: vec![],
+        }
     }
 
     pub fn op(&self, name: u8) -> Option<&Op> {
@@ -88,8 +105,12 @@ impl Gateway {
 pub struct View {
     /// Member of the config that the gateway knows.
     pub member: bool,
-    /// Member of the config that it asks for: of a change under way.
+    /// Member of the config that it asks for: of a change under way. In a change of the write quorum: attested.
     pub wanted: bool,
+    /// The member of the [`Quorum::Only`] that the gateway knows.
+    pub sole: bool,
+    /// The gateway's duplicates that name it as the sole member.
+    pub named_by: Set,
     /// In doubt: the answer to the fence.
     pub answer: Option<Answer>,
     /// In doubt: it takes part in the attempt under way.
@@ -125,9 +146,19 @@ impl View {
         View { member, ..View::default() }
     }
 
+    /// Only its place in the config and the quorum.
+    pub fn reset(&self) -> View {
+        View { member: self.member, wanted: self.wanted, sole: self.sole, ..View::default() }
+    }
+
     /// Must be compared entry by entry, and adopt.
     pub fn unknown(&self) -> View {
-        View { member: self.member, wanted: self.wanted, compare: true, adopt: true, ..View::default() }
+        View { compare: true, adopt: true, ..self.reset() }
+    }
+
+    /// In doubt: it durably holds the state of the attempt under way.
+    pub fn is_holder(&self) -> bool {
+        self.in_attempt && self.placed == Set::ALL_BLOCKS
     }
 
     /// Its node is fenced, and the replica is still to be made.
@@ -177,17 +208,19 @@ pub fn is_witness(answer: &Answer, rules: Rules) -> bool {
     !answer.damaged || !rules.on(Rule::DamagedIsNoWitness)
 }
 
-/// Whether the answers decide a chunk's state in a config of `members` members: any such set meets any `min` members. A
+/// Whether the answers decide a chunk's state: the members that are no witnesses cannot have acknowledged a write. A
 /// newcomer that was never filled holds only what it was given, so in a later config one answer must be another's.
-pub fn is_quorum<'a>(
-    answers: impl Iterator<Item = &'a Answer> + Clone,
+///
+/// `members` yields, for each member, whether it is the sole one, and its answer.
+pub fn is_quorum(
+    members: impl Iterator<Item = (bool, Option<Answer>)> + Clone,
     config: u8,
-    members: usize,
-    bounds: &Bounds,
+    quorum: Quorum,
     rules: Rules,
 ) -> bool {
-    let witnesses = answers.filter(|a| is_witness(a, rules));
-    let enough = members + 1 - bounds.min - usize::from(!rules.on(Rule::ReadQuorum));
-    let knows = config == 1 || witnesses.clone().any(|a| a.adopted > 0) || !rules.on(Rule::QuorumKnows);
-    knows && witnesses.count() >= enough.max(1)
+    let members = members.map(|(sole, answer)| (sole, answer.filter(|a| is_witness(a, rules))));
+    let knows = |answer: Answer| config == 1 || answer.adopted > 0 || !rules.on(Rule::QuorumKnows);
+    let absent = members.clone().filter(|(_, answer)| answer.is_none()).map(|(sole, _)| sole);
+    members.filter_map(|(_, answer)| answer).any(knows)
+        && !quorum.is_met_by(absent.skip(usize::from(!rules.on(Rule::ReadQuorum))))
 }

@@ -19,6 +19,7 @@ mod meta;
 mod network;
 mod order;
 mod packs;
+mod quorum;
 mod reads;
 mod replica;
 mod rules;

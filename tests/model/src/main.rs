@@ -83,6 +83,7 @@ fn bounds(s: &Scenario) -> String {
         ("damages", b.budget.damages),
         ("pages", b.budget.pages),
         ("changes", b.budget.changes),
+        ("quorums", b.budget.quorums),
     ];
     more.iter().filter(|(_, n)| *n > 0).for_each(|(what, n)| text += &format!(" {what}={n}"));
     text

@@ -113,6 +113,19 @@ rules! {
         "a read completes when min-copies members, or the meta server, have accepted the epoch since it began"
     ConfirmByKept "confirm-by-kept" "H19" "while members are attested, all of them have to confirm a read"
     ConfirmFreedByMeta "confirm-freed-by-meta" "H19" "only the meta server confirms reads of a chunk that may be freed"
+    AloneAfterRecord "alone-after-record" "H20"
+        "one member acknowledges alone only when the gateway knows that the others are recorded as behind"
+    ServeAfterRecord "serve-after-record" "H20"
+        "a member that has adopted alone is served only when the others are recorded as behind"
+    TakeoverNeedsSole "takeover-needs-sole" "H20" "a takeover needs the member that is not recorded as behind"
+    SoleStays "sole-stays" "H20" "the member that is not recorded as behind cannot leave the replica set"
+    RestoreWhenAttested "restore-when-attested" "H20"
+        "the record of who is behind ends only if two members are attested"
+    RaiseWhenAttested "raise-when-attested" "H20" "min-copies is raised only if that many members are attested"
+    AttestedAcknowledge "attested-acknowledge" "H20"
+        "while the write quorum changes, a write needs the old quorum and all attested members"
+    QuorumRaisesConfig "quorum-raises-config" "H20"
+        "a change of the write quorum raises the config number, so that a late duplicate has no effect"
 }
 
 /// The rules in force: all but those switched off.

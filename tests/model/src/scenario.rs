@@ -32,7 +32,8 @@ const fn large(name: &'static str, text: &'static str, bounds: Bounds) -> Scenar
     Scenario { large: true, ..of(name, text, bounds) }
 }
 
-const TWO: Budget = Budget { writes: 2, discards: 0, losses: 0, restarts: 0, damages: 0, pages: 0, changes: 0 };
+const TWO: Budget =
+    Budget { writes: 2, discards: 0, losses: 0, restarts: 0, damages: 0, pages: 0, changes: 0, quorums: 0 };
 const ONE: Budget = Budget { writes: 1, ..TWO };
 const THREE: Budget = Budget { writes: 3, ..TWO };
 
@@ -43,6 +44,11 @@ const fn base(copies: usize, min: usize) -> Bounds {
 /// Two of three copies acknowledge.
 const fn three(epochs: u8, budget: Budget) -> Bounds {
     Bounds { epochs, ..Bounds::of(3, 2) }.budget(budget)
+}
+
+/// Both of two copies acknowledge, until the write quorum changes.
+const fn two(epochs: u8, budget: Budget) -> Bounds {
+    Bounds { epochs, ..Bounds::of(2, 2) }.budget(budget)
 }
 
 const fn with_spares(spares: usize, bounds: Bounds) -> Bounds {
@@ -89,6 +95,28 @@ pub const SCENARIOS: &[Scenario] = &[
         with_spares(1, three(2, Budget { changes: 1, losses: 1, ..ONE })),
     ),
     of("discard", "commit points let compaction drop tombstones", three(2, Budget { discards: 1, losses: 1, ..ONE })),
+    of(
+        "two-hosts",
+        "one of two copies continues alone, and both again",
+        two(2, Budget { quorums: 2, losses: 1, ..ONE }),
+    ),
+    of("two-hosts-takeovers", "either of two copies adopts alone", two(3, Budget { quorums: 2, ..ONE })),
+    of("two-hosts-damage", "one of two copies loses an entry", two(2, Budget { quorums: 2, damages: 1, ..ONE })),
+    of(
+        "two-hosts-replace",
+        "one of two copies is replaced, and the write quorum changes",
+        with_spares(1, two(2, Budget { quorums: 1, changes: 1, ..ONE })),
+    ),
+    of(
+        "raise",
+        "min-copies of three copies is raised from 1 to 2",
+        Bounds { min: 1, ..three(2, Budget { quorums: 1, losses: 1, ..ONE }) },
+    ),
+    of(
+        "grow",
+        "a single copy gets a second, and min-copies is raised",
+        Bounds { spares: 1, ..Bounds::of(1, 1) }.budget(Budget { quorums: 1, changes: 1, losses: 1, ..TWO }),
+    ),
     Scenario { kind: Kind::Versions, ..of("snapshot", "a version is opened, sealed and read", three(3, THREE)) },
     Scenario {
         kind: Kind::Allocation,
@@ -147,6 +175,21 @@ pub const SCENARIOS: &[Scenario] = &[
         "large-replace-two",
         "two members are replaced at once, two takeovers",
         with_spares(2, three(3, Budget { changes: 1, ..TWO })),
+    ),
+    large(
+        "large-two-hosts",
+        "three changes of the write quorum, a broken link, two takeovers",
+        two(3, Budget { quorums: 3, losses: 1, ..TWO }),
+    ),
+    large(
+        "large-two-hosts-blocks",
+        "two blocks, two changes of the write quorum, two takeovers",
+        with_blocks(2, two(3, Budget { quorums: 2, ..TWO })),
+    ),
+    large(
+        "large-two-hosts-replace",
+        "one of two copies is replaced, two changes of the write quorum, two takeovers",
+        with_spares(1, two(3, Budget { quorums: 2, changes: 1, ..ONE })),
     ),
 ];
 
@@ -237,6 +280,19 @@ pub const MUTANTS: &[Mutant] = &[
     off(Rule::ConfirmReads, "reads"),
     off(Rule::ConfirmByKept, "reads"),
     off(Rule::ConfirmFreedByMeta, "reads"),
+    off(Rule::AloneAfterRecord, "two-hosts"),
+    off(Rule::ServeAfterRecord, "two-hosts"),
+    off(Rule::TakeoverNeedsSole, "two-hosts"),
+    Mutant { live: true, ..off(Rule::SoleStays, "two-hosts-replace") },
+    off(Rule::RestoreWhenAttested, "two-hosts"),
+    off(Rule::RaiseWhenAttested, "raise"),
+    off(Rule::AttestedAcknowledge, "two-hosts"),
+    off(Rule::QuorumRaisesConfig, "two-hosts"),
+    // Changes of the write quorum also need these rules of the replica set.
+    off(Rule::KeptAreCurrent, "two-hosts"),
+    off(Rule::KeptHaveAll, "two-hosts"),
+    off(Rule::ChangeByCurrent, "two-hosts"),
+    off(Rule::AskForOutcome, "two-hosts"),
 ];
 
 impl Mutant {

@@ -1,6 +1,6 @@
 //! Everything that can happen, and what it does.
 
-use crate::gateway::Change;
+use crate::quorum::Quorum;
 use crate::rules::Rule;
 use crate::world::{Setup, World};
 
@@ -10,6 +10,7 @@ pub enum Step {
     Open,
     Fence { g: usize, i: usize },
     Reconcile { g: usize },
+    DecideAlone { g: usize, i: usize },
     Place { g: usize, i: usize, block: u8 },
     Adopt { g: usize, i: usize },
     AdoptAndLose { g: usize, i: usize, block: u8 },
@@ -24,9 +25,11 @@ pub enum Step {
     Fetch { g: usize, i: usize, from: usize, block: u8 },
     Copy { g: usize, i: usize, block: u8 },
     Attest { g: usize, drop: u8, add: u8 },
+    AttestQuorum { g: usize, quorum: Quorum, attested: u8 },
     Ask { g: usize },
     Answer { g: usize },
     Learn { g: usize },
+    Duplicate { g: usize, at: usize },
     Commit { g: usize, i: usize },
     Drop { i: usize, block: u8 },
     Flush { i: usize },
@@ -49,6 +52,7 @@ impl World {
                 self.steps_of_catching_up(g, setup, out);
                 self.steps_of_writes(g, setup, out);
                 self.steps_of_changes(g, setup, out);
+                self.steps_of_quorums(g, setup, out);
                 self.steps_of_commits(g, setup, out);
             } else {
                 self.steps_in_doubt(g, setup, out);
@@ -86,6 +90,7 @@ impl World {
             Step::Open => self.open(setup),
             Step::Fence { g, i } => self.fence(g, i, setup),
             Step::Reconcile { g } => self.reconcile(g, setup),
+            Step::DecideAlone { g, i } => self.decide_alone(g, i, setup),
             Step::Place { g, i, block } => self.place(g, i, block, setup),
             Step::Adopt { g, i } => self.adopt(g, i, setup),
             Step::AdoptAndLose { g, i, block } => {
@@ -115,13 +120,12 @@ impl World {
             Step::Compare { g, i, from } => self.compare(g, i, from, setup),
             Step::Fetch { g, i, from, block } => self.fetch(g, i, from, block),
             Step::Copy { g, i, block } => self.copy(g, i, block, setup),
-            Step::Attest { g, drop, add } => {
-                self.left.changes -= 1;
-                self.attest(g, drop, add);
-            }
-            Step::Ask { g } => self.gateways[g].change = Change::Sent,
+            Step::Attest { g, drop, add } => self.attest(g, drop, add),
+            Step::AttestQuorum { g, quorum, attested } => self.attest_quorum(g, quorum, attested),
+            Step::Ask { g } => self.ask(g, setup),
             Step::Answer { g } => self.answer_change(g, setup),
             Step::Learn { g } => self.learn(g, setup),
+            Step::Duplicate { g, at } => self.deliver_duplicate(g, at, setup),
             Step::Commit { i, .. } => self.commit(i),
             Step::Drop { i, block } => self.nodes[i].replica.drop_tombstone(block),
             Step::Flush { i } => self.flush(i, setup),

@@ -3,6 +3,7 @@
 use crate::check::Invariant;
 use crate::gateway::{Gateway, Stage, View, decide, is_quorum, is_witness};
 use crate::order::{Blocks, Set};
+use crate::quorum::Quorum;
 use crate::replica::Answer;
 use crate::rules::Rule;
 use crate::steps::Step;
@@ -30,6 +31,9 @@ impl World {
             if view.answer.is_some() && (!node.replica.awake || node.replica.must_report(setup.rules)) {
                 out.push(Step::Distrust { g, i });
             }
+            if self.may_decide_alone(g, i, setup) {
+                out.push(Step::DecideAlone { g, i });
+            }
             if !view.in_attempt {
                 continue;
             }
@@ -51,21 +55,51 @@ impl World {
     fn attempt(&self, g: usize, setup: &Setup) -> Option<bool> {
         let Setup { bounds, rules, .. } = setup;
         let gateway = &self.gateways[g];
-        let taking = self.members(g).filter(|n| n.views[g].in_attempt).count();
-        if gateway.target.is_some() && taking >= bounds.min {
+        if gateway.target.is_some() && self.meets_quorum(g, |view| view.in_attempt) {
             return None;
         }
         let answered = || self.members(g).filter(|n| n.views[g].answer.is_some());
-        let answers = answered().filter_map(|n| n.views[g].answer.as_ref());
-        let members = self.members(g).count();
-        if answered().count() < bounds.min || !is_quorum(answers.clone(), gateway.config, members, bounds, *rules) {
+        let can_adopt = gateway.quorum.can_adopt(self.members_that(g, |view| view.answer.is_some()), bounds);
+        if !can_adopt || !self.can_decide(g, setup) {
             return None;
         }
-        if !gateway.touched && are_equal(answers, bounds.min, setup) {
+        let is_witness = |view: &View| view.answer.is_some_and(|a| is_witness(&a, *rules));
+        if self.meets_quorum(g, is_witness) && self.witnesses_agree(g, setup) {
             return Some(true);
         }
         let listed = answered().all(|n| n.replica.admits(gateway.epoch, *rules));
         listed.then_some(false)
+    }
+
+    fn can_decide(&self, g: usize, setup: &Setup) -> bool {
+        let members = self.members(g).map(|n| (n.views[g].sole, n.views[g].answer));
+        is_quorum(members, self.gateways[g].config, self.gateways[g].quorum, setup.rules)
+    }
+
+    /// Whether the witnesses' answers are still valid, all the same, and of replicas that exist.
+    fn witnesses_agree(&self, g: usize, setup: &Setup) -> bool {
+        let mut witnesses = self.members(g).filter_map(|n| n.views[g].answer).filter(|a| is_witness(a, setup.rules));
+        !self.gateways[g].touched && witnesses.next().is_some_and(|first| first.exists && witnesses.all(|a| a == first))
+    }
+
+    /// Whether the member holds a state that can be decided, and no second holder is needed.
+    fn may_decide_alone(&self, g: usize, i: usize, setup: &Setup) -> bool {
+        let (gateway, view) = (&self.gateways[g], &self.nodes[i].views[g]);
+        let needs_no_listing = || {
+            gateway.target.is_none()
+                && view.answer.is_some_and(|a| is_witness(&a, setup.rules))
+                && self.witnesses_agree(g, setup)
+                && self.can_decide(g, setup)
+        };
+        gateway.quorum.lets_one_adopt(&setup.bounds) && (view.is_holder() || needs_no_listing())
+    }
+
+    /// The member's state stands for this epoch. The others are caught up with it.
+    pub fn decide_alone(&mut self, g: usize, i: usize, setup: &Setup) {
+        let answer = self.nodes[i].views[g].answer;
+        self.gateways[g].target = self.gateways[g].target.or(answer.map(|a| a.entries));
+        self.nodes.iter_mut().enumerate().for_each(|(j, n)| n.views[g].in_attempt = j == i);
+        self.decided(g, setup);
     }
 
     /// Decides at once if all answers are equal; else lists the members and begins to bring them to one state.
@@ -106,14 +140,12 @@ impl World {
         self.decide_if_held(g, setup);
     }
 
-    /// When `min` members durably hold the state, it stands for this epoch.
+    /// When a write quorum durably holds the state, it stands for this epoch.
     fn decide_if_held(&mut self, g: usize, setup: &Setup) {
-        let is_holder = |v: &View| v.in_attempt && v.placed == Set::ALL_BLOCKS;
-        let holders = self.members(g).filter(|n| is_holder(&n.views[g])).count();
-        if holders < setup.bounds.min {
+        if !self.meets_quorum(g, View::is_holder) {
             return;
         }
-        self.nodes.iter_mut().for_each(|n| n.views[g].in_attempt = is_holder(&n.views[g]));
+        self.nodes.iter_mut().for_each(|n| n.views[g].in_attempt = n.views[g].is_holder());
         self.decided(g, setup);
     }
 
@@ -126,9 +158,9 @@ impl World {
             let view = &mut node.views[g];
             let adopt = node.replica.adopted != epoch;
             *view = match view.in_attempt {
-                true => View { member: true, live: true, made: true, adopt, ..View::default() },
+                true => View { live: true, made: true, adopt, ..view.reset() },
                 false if setup.rules.on(Rule::ReconcileLatecomers) => view.unknown(),
-                false => View { adopt: true, ..View::of_member(true) },
+                false => View { adopt: true, ..view.reset() },
             };
         }
         self.serve_if_adopted(g, setup);
@@ -148,9 +180,11 @@ impl World {
 
     /// Serves the chunk once enough members are current.
     pub fn serve_if_adopted(&mut self, g: usize, setup: &Setup) {
-        let current = self.members(g).filter(|n| n.views[g].live && n.views[g].is_current()).count();
-        let enough = if setup.rules.on(Rule::ServeWhenAdopted) { setup.bounds.min } else { 1 };
-        if self.gateways[g].stage == Stage::Adopting && current >= enough {
+        let is_current = |view: &View| view.live && view.is_current();
+        let quorum = if setup.rules.on(Rule::ServeWhenAdopted) { self.gateways[g].quorum } else { Quorum::Any(1) };
+        let is_early = !setup.rules.on(Rule::ServeAfterRecord) && self.awaits_record_of(g, is_current);
+        let enough = quorum.is_met_by(self.members_that(g, is_current)) || is_early;
+        if self.gateways[g].stage == Stage::Adopting && enough {
             self.gateways[g].stage = Stage::Served;
             let base = self.gateways[g].target.take().unwrap_or_default();
             self.promise(g, base);
@@ -183,9 +217,10 @@ impl World {
             self.meta.epoch += 1;
         }
         self.meta.incarnations += 1;
-        self.gateways.push(Gateway::new(self.meta.epoch, self.meta.incarnations, self.meta.config));
+        let quorum = self.meta.quorum.at_takeover(&setup.bounds, setup.rules);
+        self.gateways.push(Gateway::new(&self.meta, quorum));
         for node in &mut self.nodes {
-            node.views.push(View::of_member(node.member));
+            node.views.push(View { sole: node.sole, ..View::of_member(node.member) });
         }
     }
 }
@@ -194,11 +229,4 @@ fn same(a: &Blocks, b: &Blocks) -> Set {
     let mut same = Set::default();
     (0..a.len()).filter(|i| a[*i] == b[*i]).for_each(|i| same.add(i as u8));
     same
-}
-
-/// Whether enough answers are there, all the same, of replicas that exist.
-fn are_equal<'a>(answers: impl Iterator<Item = &'a Answer> + Clone, min: usize, setup: &Setup) -> bool {
-    let witnesses = answers.filter(|a| is_witness(a, setup.rules));
-    let Some(first) = witnesses.clone().next() else { return false };
-    witnesses.clone().count() >= min && first.exists && witnesses.clone().all(|a| a == first)
 }

@@ -9,6 +9,7 @@ use crate::gateway::{Change, Gateway, Stage, View};
 use crate::meta::Meta;
 use crate::network::Late;
 use crate::order::{Blocks, Entry, Epoch};
+use crate::quorum::Quorum;
 use crate::replica::Replica;
 use crate::rules::{Rule, Rules};
 
@@ -25,6 +26,8 @@ pub struct Setup {
 pub struct Node {
     /// Member of the meta server's config.
     pub member: bool,
+    /// The member of the meta server's [`Quorum::Only`].
+    pub sole: bool,
     /// It was a member, and is none any more; it never comes back under its old identity.
     pub retired: bool,
     pub replica: Replica,
@@ -59,6 +62,7 @@ impl World {
     pub fn first(bounds: &Bounds) -> World {
         let member = Node {
             member: true,
+            sole: false,
             retired: false,
             replica: Replica::new_member(),
             views: vec![View { member: true, live: true, made: true, ..View::default() }],
@@ -67,10 +71,11 @@ impl World {
         let spare = Node { member: false, replica: Replica::default(), views: vec![View::default()], ..member.clone() };
         let mut nodes = vec![member; bounds.copies];
         nodes.resize(bounds.copies + bounds.spares, spare);
-        let mut first = Gateway::new(1, 1, 1);
+        let meta = Meta::first(Quorum::first(bounds));
+        let mut first = Gateway::new(&meta, meta.quorum);
         first.stage = Stage::Served;
         let spec = Spec { served: 1, ..Spec::default() };
-        World { nodes, gateways: vec![first], meta: Meta::first(), spec, left: bounds.budget, broken: None }
+        World { nodes, gateways: vec![first], meta, spec, left: bounds.budget, broken: None }
     }
 
     /// The representative of all states that differ only in the names of nodes.
@@ -91,7 +96,8 @@ impl World {
         }
         for node in self.nodes.iter_mut().filter(|n| n.retired && !n.views.iter().any(|v| v.member || v.wanted)) {
             let views = vec![View::default(); node.views.len()];
-            *node = Node { member: false, retired: true, replica: Replica::default(), views, late: vec![] };
+            *node =
+                Node { member: false, sole: false, retired: true, replica: Replica::default(), views, late: vec![] };
         }
         if rules.on(Rule::RefuseBelowFence) {
             while let Some(g) = (0..self.gateways.len()).find(|g| self.is_powerless(*g, rules)) {
@@ -122,6 +128,11 @@ impl World {
     /// Members in the gateway's view.
     pub fn members(&self, g: usize) -> impl Iterator<Item = &Node> + Clone {
         self.nodes.iter().filter(move |n| n.views[g].member)
+    }
+
+    /// The nodes with some property, one bit each.
+    pub fn mask(&self, is: impl Fn(&Node) -> bool) -> u8 {
+        self.nodes.iter().enumerate().filter(|(_, n)| is(n)).fold(0, |all, (i, _)| all | 1 << i)
     }
 
     pub fn view(&mut self, g: usize, i: usize) -> &mut View {

@@ -1,9 +1,10 @@
 //! Steps of a gateway that serves: writes, their acknowledgement, and the loss of members.
 
 use crate::check::Invariant;
-use crate::gateway::{Change, Op, Stage};
+use crate::gateway::{Change, Op, Stage, View};
 use crate::network::{Kind, Late};
 use crate::order::{Entry, Seq, Set};
+use crate::quorum::Quorum;
 use crate::rules::Rule;
 use crate::steps::Step;
 use crate::world::{Setup, World};
@@ -122,15 +123,21 @@ impl World {
     }
 
     fn is_acknowledged(&self, g: usize, op: u8, setup: &Setup) -> bool {
-        let acked = self.members(g).filter(|n| n.views[g].acked.has(op)).count();
-        let needed = setup.bounds.min - usize::from(!setup.rules.on(Rule::WriteQuorum));
+        let has = |view: &View| view.acked.has(op);
+        let quorum = match self.gateways[g].quorum {
+            Quorum::Any(min) if !setup.rules.on(Rule::WriteQuorum) => Quorum::Any((min - 1).max(1)),
+            quorum => quorum,
+        };
+        let is_early = !setup.rules.on(Rule::AloneAfterRecord) && self.awaits_record_of(g, has);
+        let rule =
+            if self.gateways[g].wanted_quorum.is_some() { Rule::AttestedAcknowledge } else { Rule::KeptAcknowledge };
         let attested = match self.gateways[g].change {
             Change::None => true,
-            Change::Attesting => !setup.rules.on(Rule::KeptAcknowledge),
-            _ => !setup.rules.on(Rule::KeptAcknowledge) || !setup.rules.on(Rule::AskForOutcome),
+            Change::Attesting => !setup.rules.on(rule),
+            _ => !setup.rules.on(rule) || !setup.rules.on(Rule::AskForOutcome),
         };
         let kept = || self.members(g).filter(|n| n.views[g].wanted).all(|n| n.views[g].acked.has(op));
-        acked >= needed.max(1) && (attested || self.only_adds(g) || kept())
+        (quorum.is_met_by(self.members_that(g, has)) || is_early) && (attested || self.only_adds(g) || kept())
     }
 
     /// The guest has its answer.
