@@ -106,3 +106,38 @@ fn a_log_whose_last_batch_rotted_is_not_trusted() {
     }
     guest.close();
 }
+
+#[test]
+fn a_bad_block_that_compaction_finds_in_a_detached_volume_is_repaired() {
+    const MIB: u64 = 1 << 20;
+    let cluster = Cluster::start(&["--nodes", "2", "--disk-size", "512M"]);
+    for name in ["archive", "busy"] {
+        cluster.create(name, &["--size", "16M", "--copies", "2"]);
+    }
+    let mut guest = Guest::connect(&cluster.attach("archive", "node-1"));
+    guest.begin_block(0);
+    guest.finish();
+    guest.close();
+    cluster.detach("archive");
+    let complete_at_epoch = |c: &Cluster| {
+        let volume = c.volume("archive");
+        let redundancy = &volume["redundancy"];
+        (redundancy["unconfirmed"] == false && redundancy["damaged_chunks"] == 0).then(|| volume["epoch"].clone())
+    };
+    let epoch = cluster.until("the copies are confirmed", complete_at_epoch);
+    flip_bits(&cluster.disk("node-2"), std::iter::once(0));
+
+    // Each segment of the log keeps a little live data, so that the first one has to be compacted.
+    let mut guest = Guest::connect(&cluster.attach("busy", "node-1"));
+    let has_found = (4 * MIB..16 * MIB).step_by(8 * BLOCK).any(|kept| {
+        guest.fill(0..3 * MIB, 1);
+        guest.fill(kept..kept + 8 * BLOCK as u64, 2);
+        cluster.log("node-2").contains("stored block is corrupt")
+    });
+    assert!(has_found, "the block was never compacted");
+    guest.close();
+
+    cluster.until("a gateway has scrubbed the volume", |c| complete_at_epoch(c).filter(|now| *now != epoch));
+    let verdict = cluster.verify("archive");
+    assert_eq!(verdict["equal"], true, "{verdict}");
+}

@@ -262,6 +262,11 @@ impl MemDisk {
         self.0.borrow().counts.reads
     }
 
+    /// Reads that have failed at an unreadable page.
+    pub fn bad_reads(&self) -> u64 {
+        self.0.borrow().counts.bad_reads
+    }
+
     /// Writes begun so far.
     pub fn writes(&self) -> u64 {
         self.0.borrow().counts.writes
@@ -383,6 +388,7 @@ impl Disk for MemDisk {
         let s = &mut *self.0.borrow_mut();
         let pages = pos / PAGE as u64..(pos + len as u64) / PAGE as u64;
         if s.bad.range(pages).next().is_some() {
+            s.counts.bad_reads += 1;
             return Err(io::Error::from_raw_os_error(EIO));
         }
         let mut pages = s.pages.get(pos / PAGE as u64, len / PAGE);

@@ -53,7 +53,12 @@ impl Cores {
     }
 
     pub async fn report(&self) -> Vec<CoreReport> {
-        self.ask_all(|done| Command::Report { done }).await
+        self.ask_all(|done| Command::Report { with_findings: false, done }).await
+    }
+
+    /// The same, with the findings of the shards, which these forget.
+    pub async fn report_with_findings(&self) -> Vec<CoreReport> {
+        self.ask_all(|done| Command::Report { with_findings: true, done }).await
     }
 
     /// Has every core recover its shards of a disk. Returns the capacity.

@@ -104,6 +104,8 @@ pub enum Command {
     /// The shares of common I/O limits, for the volumes of all cores.
     Shares(Arc<Vec<IoShare>>),
     Report {
+        /// Also takes the findings of the shards, which the caller then has to pass on.
+        with_findings: bool,
         done: Reply<CoreReport>,
     },
     /// Something that takes a while, of a volume that is served.
@@ -134,6 +136,8 @@ pub struct CoreReport {
     pub links: Vec<LinkReport>,
     /// Reads and writes of guests since the daemon started, by project.
     pub io: BTreeMap<String, IoTotals>,
+    /// Bad blocks that the shards have found, if the command asked for them.
+    pub findings: Vec<Findings>,
 }
 
 /// What is to be found out, and who hears of it.

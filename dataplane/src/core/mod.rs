@@ -145,8 +145,8 @@ impl Core {
             }
             Command::Holdings { done } => spawn(answer(done, async move { self.holdings().await })),
             Command::Delete { replicas, done } => spawn(answer(done, async move { self.delete(replicas).await })),
-            Command::Report { done } => {
-                let _ = done.send(self.report()).await;
+            Command::Report { with_findings, done } => {
+                let _ = done.send(self.report(with_findings)).await;
             }
             Command::TestLink { node, core, done } => self.test_link(node, core, done),
             Command::Stop { .. } => unreachable!("handled by the caller"),
@@ -260,7 +260,7 @@ impl Core {
         gone
     }
 
-    fn report(&self) -> CoreReport {
+    fn report(&self, with_findings: bool) -> CoreReport {
         let mut io = self.closed_io.borrow().clone();
         self.volumes.borrow().values().for_each(|volume| volume.add_io(&mut io));
         CoreReport {
@@ -268,6 +268,7 @@ impl Core {
             io,
             volumes: self.volumes.borrow().values().map(Volume::status).collect(),
             disks: self.shards.report(),
+            findings: if with_findings { self.shards.take_findings() } else { Vec::new() },
             links: self.joined.borrow().as_ref().map(|j| j.links.report()).unwrap_or_default(),
         }
     }

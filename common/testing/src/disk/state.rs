@@ -54,6 +54,7 @@ pub struct Pace {
 #[derive(Clone, Copy, Default)]
 pub struct Counts {
     pub reads: u64,
+    pub bad_reads: u64,
     pub writes: u64,
     pub syncs: u64,
     pub bytes_written: u64,

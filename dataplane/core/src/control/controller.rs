@@ -57,7 +57,7 @@ struct Actual {
     not_served: BTreeMap<VolumeId, NotServed>,
     /// Replicas that are gone and that the meta servers still count.
     deleted: BTreeSet<ReplicaRef>,
-    /// The last findings of closed gateways that the meta servers have not confirmed, oldest first.
+    /// Findings of closed gateways and of shards that the meta servers have not confirmed, oldest first.
     closed: Vec<Findings>,
 }
 
@@ -315,6 +315,16 @@ impl Controller {
         if self.actual.closed.len() < MAX_CLOSED {
             self.actual.closed.push(findings);
         }
+    }
+
+    /// Whether to collect the findings of shards now. While the meta servers are unreachable, the shards keep them.
+    pub fn wants_shard_findings(&self) -> bool {
+        self.actual.closed.len() < MAX_FINDINGS
+    }
+
+    /// Shards have found bad blocks. None of these findings is dropped, since nothing else would lead to a scrub.
+    pub fn add_shard_findings(&mut self, findings: impl IntoIterator<Item = Findings>) {
+        self.actual.closed.extend(findings);
     }
 
     /// The findings for the next heartbeat.

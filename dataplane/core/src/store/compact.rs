@@ -5,13 +5,13 @@
 //! entry still points at the old place. What does not match its CRC is never copied: the entry is
 //! marked as lost, reads of it answer "corrupt", and a repair brings it back. What cannot be read stays where it is, as
 //! it may be the only copy and the next try may succeed; it is lost only when requests would wait for its segment for
-//! ever, among them the repair.
+//! ever, among them the repair. Both kinds are [reported](super::bad_blocks).
 
 use super::cold;
 use super::image::StoredPage;
 use super::index::Index;
 use super::inner::Inner;
-use super::layout::SegmentHeader;
+use super::layout::{SegmentHeader, ShardGeometry};
 use super::limits::*;
 use super::queue::Item;
 use super::record::{Moved, Record};
@@ -22,7 +22,6 @@ use super::walk::{FoundBatch, Window};
 use crate::ports::{Disk, Runtime};
 use crate::sync::timeout;
 use levee_buffer::{Buffer, Bytes, List};
-use levee_proto::wire::BlockKind;
 use levee_proto::{BLOCKS_PER_CHUNK, ChunkId, Version};
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -89,7 +88,7 @@ impl<D: Disk, R: Runtime> Mover<'_, D, R> {
         {
             self.inner.report_progress((batch.end() - offset) as usize / BLOCK);
             offset = batch.end();
-            self.bring_back(|index| stored_pages(index, &batch)).await?;
+            self.bring_back(|index| stored_pages(index, &self.inner.geometry, &batch)).await?;
             for (chunk, block, version) in self.live_blocks(&batch) {
                 self.block(window, chunk, block, version).await?;
             }
@@ -162,19 +161,13 @@ impl<D: Disk, R: Runtime> Mover<'_, D, R> {
     /// The blocks of a batch that the index still finds in it.
     fn live_blocks(&self, batch: &FoundBatch) -> Vec<(ChunkId, u32, Version)> {
         let s = self.inner.state.borrow();
-        let mut location = self.inner.geometry.location(self.segment, batch.data_offset);
         let mut live = Vec::new();
-        for r in &batch.records {
-            let mut at = location;
-            each_block(r, |chunk, block, version| {
-                let slot = s.index.get(chunk).map_or(Slot::ABSENT, |r| r.chains.get(block, version));
-                if slot.place.location() == Some(at) {
-                    live.push((chunk, block, version));
-                }
-                at += 1;
-            });
-            location += r.data_blocks();
-        }
+        batch.each_block(&self.inner.geometry, |at, chunk, block, version| {
+            let slot = s.index.get(chunk).map_or(Slot::ABSENT, |r| r.chains.get(block, version));
+            if slot.place.location() == Some(at) {
+                live.push((chunk, block, version));
+            }
+        });
         live
     }
 
@@ -221,7 +214,10 @@ impl<D: Disk, R: Runtime> Mover<'_, D, R> {
                 tracing::error!(chunk = %moved.chunk, block = moved.block, "dropped, its space is needed: {e}");
                 self.lost.push(moved);
             }
-            Err(e) => tracing::warn!(chunk = %moved.chunk, block = moved.block, "reading a block to move: {e}"),
+            Err(e) => {
+                tracing::warn!(chunk = %moved.chunk, block = moved.block, "reading a block to move: {e}");
+                self.inner.note_bad_block(moved.chunk);
+            }
         }
     }
 
@@ -290,29 +286,13 @@ fn must_stop<D, R>(inner: &Inner<D, R>) -> bool {
 }
 
 /// Pages with entries of blocks whose data a batch brought, as far as these are in the log alone.
-fn stored_pages(index: &Index, batch: &FoundBatch) -> List<StoredPage> {
+fn stored_pages(index: &Index, geometry: &ShardGeometry, batch: &FoundBatch) -> List<StoredPage> {
     let mut pages: List<StoredPage> = List::new();
-    for r in &batch.records {
-        each_block(r, |chunk, block, _| {
-            let is_known = pages.last().is_some_and(|p| p.chunk == chunk && (p.first..p.end()).contains(&block));
-            if !is_known {
-                pages.extend(index.stored(chunk, block..block + 1));
-            }
-        });
-    }
+    batch.each_block(geometry, |_, chunk, block, _| {
+        let is_known = pages.last().is_some_and(|p| p.chunk == chunk && (p.first..p.end()).contains(&block));
+        if !is_known {
+            pages.extend(index.stored(chunk, block..block + 1));
+        }
+    });
     StoredPage::each_once(pages)
-}
-
-/// The blocks whose data a record brought, in order.
-fn each_block(r: &Record, mut each: impl FnMut(ChunkId, u32, Version)) {
-    match r {
-        Record::Write { chunk, kind: BlockKind::Data, version, block, count, .. } => {
-            (*block..*block + *count).for_each(|b| each(*chunk, b, *version));
-        }
-        Record::Repair { chunk, entries, .. } => {
-            entries.iter().filter(|e| e.kind == BlockKind::Data).for_each(|e| each(*chunk, e.block, e.version));
-        }
-        Record::Move { blocks } => blocks.iter().for_each(|m| each(m.chunk, m.block, m.version)),
-        _ => {}
-    }
 }

@@ -1,7 +1,7 @@
 //! Restores the order of blocks that random writes have scattered, where they are read in sequence.
 //!
 //! It uses the moves of compaction, which change only the location of an entry, and only if that is still current.
-//! Unlike compaction it is optional: it skips an extent with a bad block, and never gives up an entry.
+//! Unlike compaction it is optional: it reports and skips an extent with a bad block, and never gives up an entry.
 
 use super::coalesce::coalesce;
 use super::compact::until_durable;
@@ -16,6 +16,7 @@ use crate::ports::{Disk, Runtime};
 use crate::sync::join_all;
 use levee_buffer::Buffer;
 use levee_proto::{ChunkId, Version, View};
+use std::fmt::Display;
 use std::ops::Range;
 use std::time::Duration;
 use tracing::warn;
@@ -36,10 +37,10 @@ async fn rewrite<D: Disk, R: Runtime>(inner: &Inner<D, R>, chunk: ChunkId, block
     let (blocks, _pins) = scattered(&inner.state.borrow(), chunk, blocks, inner.rt.now())?;
     let reads = join_all(blocks.iter().map(|m| inner.disk.read(inner.geometry.block_pos(m.from), BLOCK))).await;
     let data = reads.into_iter().collect::<Result<Vec<_>, _>>();
-    let data = data.inspect_err(|e| warn!(%chunk, "an extent is not defragmented: {e}")).ok()?;
+    let data = data.inspect_err(|e| skip(inner, chunk, e)).ok()?;
     let corrupt = blocks.iter().zip(&data).find(|(m, data)| levee_checksum::checksum(data) != m.crc);
     if let Some((moved, _)) = corrupt.filter(|_| !crate::mutant!("defragmentation copies a bad read")) {
-        warn!(%chunk, block = moved.block, "an extent is not defragmented: a stored block is corrupt");
+        skip(inner, chunk, format_args!("stored block {} is corrupt", moved.block));
         return None;
     }
     // Requests may have used up the free segments meanwhile, and the reserve is compaction's.
@@ -53,12 +54,20 @@ async fn rewrite<D: Disk, R: Runtime>(inner: &Inner<D, R>, chunk: ChunkId, block
     until_durable(inner, ticket).await.ok()
 }
 
+fn skip<D: Disk, R: Runtime>(inner: &Inner<D, R>, chunk: ChunkId, why: impl Display) {
+    warn!(%chunk, "an extent is not defragmented: {why}");
+    inner.note_bad_block(chunk);
+}
+
 /// Unlike [`Inner::bring_back`], this does not give up a page that it cannot read.
 async fn load_index<D: Disk, R: Runtime>(inner: &Inner<D, R>, chunk: ChunkId, blocks: Range<u32>) -> Option<()> {
     let stored = inner.state.borrow().index.stored(chunk, blocks);
     for page in &stored {
         let _pin = inner.state.borrow().segments.pin(inner.geometry.segment_of(page.image.at));
-        let entries = pages::read(&inner.disk, &inner.geometry, &page.image).await?;
+        let Some(entries) = pages::read(&inner.disk, &inner.geometry, &page.image).await else {
+            skip(inner, chunk, "a page of its index cannot be read");
+            return None;
+        };
         let s = &mut *inner.state.borrow_mut();
         s.index.bring_back(page, Some(entries), &mut s.segments);
     }

@@ -6,8 +6,9 @@ use super::record::Record;
 use super::shard::Shard;
 use super::superblock;
 use crate::ports::{Disk, Runtime};
-use levee_proto::api::{FragmentRole, HeldHistory};
+use levee_proto::api::{ChunkRange, Findings, Flaws, FragmentRole, HeldHistory, MAX_FINDINGS};
 use levee_proto::{ChunkId, ReplicaId, Version, VolumeId};
+use std::collections::BTreeMap;
 
 /// The largest ids that a shard has come across; 0: none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -32,6 +33,22 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
     /// A bounded sample of the damaged replicas.
     pub fn damaged_replicas(&self) -> Vec<(VolumeId, ChunkId)> {
         self.inner().state.borrow().index.damaged.sample()
+    }
+
+    /// Takes up to [`MAX_FINDINGS`] chunks with [bad blocks](super::bad_blocks), by volume. The findings have epoch 0,
+    /// which no gateway has, so they can only add damage to the record.
+    pub fn take_findings(&self) -> Vec<Findings> {
+        let index = &mut self.inner().state.borrow_mut().index;
+        let chunks: Vec<_> = std::iter::from_fn(|| index.bad_chunks.pop()).take(MAX_FINDINGS).collect();
+        let mut by_volume = BTreeMap::<VolumeId, Vec<ChunkRange>>::new();
+        for replica in chunks.into_iter().filter_map(|chunk| index.get(chunk)) {
+            // Replicas that were created in disk format 1 do not know their index.
+            let range = replica.index.map_or(ChunkRange { first: 0, last: u32::MAX }, ChunkRange::of);
+            by_volume.entry(replica.volume).or_default().push(range);
+        }
+        let flaws = |ranges| Flaws { damaged: ChunkRange::cover(ranges), ..Flaws::default() };
+        let findings = |(volume, ranges)| Findings { volume, flaws: flaws(ranges), ..Findings::default() };
+        by_volume.into_iter().map(findings).collect()
     }
 
     /// Of replicas, and of fences, which outlive them.

@@ -11,6 +11,7 @@
 mod memory;
 mod paging;
 
+use super::bad_blocks::{BadChunks, Loading};
 use super::chains::Listed;
 use super::counts::Counts;
 use super::damaged::DamagedReplicas;
@@ -32,6 +33,7 @@ pub struct Index {
     /// Replicas that have adopted no epoch: they are still being filled.
     newcomers: BTreeSet<ChunkId>,
     pub damaged: DamagedReplicas,
+    pub bad_chunks: BadChunks,
     pub fragmented: Fragmented,
     fences: BTreeMap<VolumeId, Fence>,
     pub histories: Histories,
@@ -116,7 +118,11 @@ impl Index {
     pub fn insert(&mut self, mut replica: Replica, ledger: &mut impl Ledger) {
         replica.chains.pack();
         self.remove(replica.chunk, ledger);
+        let ledger = &mut Loading::new(ledger);
         replica.chains.declare(ledger);
+        if ledger.has_lost_entry {
+            self.bad_chunks.note(replica.chunk);
+        }
         self.by_volume.insert((replica.volume, replica.chunk));
         self.newcomers.extend((replica.adopted == Epoch(0)).then_some(replica.chunk));
         self.damaged.update(&replica);
@@ -127,6 +133,7 @@ impl Index {
     /// Adds entries to a replica that was put in before; whether it is still that one.
     pub fn extend(&mut self, part: &Replica, ledger: &mut impl Ledger) -> bool {
         let same = self.replicas.get(&part.chunk).is_some_and(|r| (r.replica, r.birth) == (part.replica, part.birth));
+        let ledger = &mut Loading::new(ledger);
         if same {
             self.with(part.chunk, u64::MAX, |r| {
                 // The oldest first: then each entry goes to the head of its chain.
@@ -141,6 +148,9 @@ impl Index {
                 r.chains.pack();
             });
         }
+        if ledger.has_lost_entry {
+            self.bad_chunks.note(part.chunk);
+        }
         same
     }
 
@@ -154,6 +164,7 @@ impl Index {
             self.by_volume.remove(&(r.volume, chunk));
             self.newcomers.remove(&chunk);
             self.damaged.remove(&r);
+            self.bad_chunks.forget(chunk);
             self.fragmented.forget(chunk);
             self.counts -= *r.chains.counts();
             self.with_open_pages.remove(&chunk);
@@ -212,7 +223,10 @@ impl Index {
             Record::Move { blocks } => self.relocate(blocks, first, number, ledger),
             Record::Relocate { to, blocks } => self.relocate(blocks, *to, number, ledger),
             Record::Lost { blocks } => {
-                blocks.iter().for_each(|m| self.with(m.chunk, number, |r| r_move(r, m, Place::LOST, ledger)));
+                for m in blocks {
+                    self.with(m.chunk, number, |r| r_move(r, m, Place::LOST, ledger));
+                    self.bad_chunks.note(m.chunk);
+                }
             }
         }
         self.settle();

@@ -7,6 +7,7 @@ use super::state::State;
 use crate::ports::{Disk, Runtime, is_no_space};
 use crate::sync::Event;
 use levee_buffer::Bytes;
+use levee_proto::ChunkId;
 use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::io;
@@ -110,5 +111,12 @@ impl<D: Disk, R: Runtime> Inner<D, R> {
         self.work.notify();
         self.background.notify();
         self.checkpoints.notify();
+    }
+
+    /// A read has failed, or returned other data. If the whole disk has failed, that says nothing about the block.
+    pub fn note_bad_block(&self, chunk: ChunkId) {
+        if !self.disk.has_failed() {
+            self.state.borrow_mut().index.bad_chunks.note(chunk);
+        }
     }
 }

@@ -20,12 +20,14 @@
 //!   `pacing`: how the two share the log.
 //! - `coalesce`, `fragmented`, `defragment`: sequential reads stay fast after random writes.
 //! - `unreadable`: what the disk could not read is a bad block like any other, and not asked for again at once.
+//!   `bad_blocks`: those that no gateway has seen are reported.
 //!
 //! Invariants: what was acknowledged is found after any crash. What is damaged is reported, and the replicas concerned
 //! are flagged; wrong data is never returned. A sector that cannot be read costs its block, not the disk. A shard that
 //! is full can always be emptied. The format is described in `docs/internals/disk-format.md`.
 
 mod background;
+mod bad_blocks;
 mod chains;
 mod checkpoint;
 mod coalesce;

@@ -31,6 +31,7 @@ use crate::ports::Disk;
 use crate::sync::join_all;
 use levee_proto::ChunkId;
 use levee_proto::units::counted;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
@@ -304,6 +305,7 @@ impl Attempt<'_> {
                 if let Some(durable) = last.take() {
                     self.apply(disk, g, &durable).await;
                 }
+                self.note_bad_blocks(g, &batch, &window.unreadable);
                 if batch.number > next {
                     self.gap(batch.number);
                 }
@@ -316,6 +318,17 @@ impl Attempt<'_> {
         }
         if let Some(batch) = last {
             self.apply_if_whole(disk, g, batch).await;
+        }
+    }
+
+    /// A replay needs no data, but reads most of it together with the headers.
+    fn note_bad_blocks(&mut self, g: &ShardGeometry, batch: &FoundBatch, unreadable: &BTreeSet<u32>) {
+        if !unreadable.is_empty() {
+            batch.each_block(g, |at, chunk, _, _| {
+                if unreadable.contains(&at) {
+                    self.index.bad_chunks.note(chunk);
+                }
+            });
         }
     }
 

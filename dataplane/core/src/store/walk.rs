@@ -5,6 +5,9 @@ use super::limits::*;
 use super::record::Record;
 use crate::ports::Disk;
 use crate::sync::join_all;
+use levee_proto::wire::BlockKind;
+use levee_proto::{ChunkId, Version};
+use std::collections::BTreeSet;
 
 /// Reads a segment front to back in large steps.
 pub struct Window<'a, D: Disk> {
@@ -16,8 +19,8 @@ pub struct Window<'a, D: Disk> {
     /// The length of `bytes`.
     len: usize,
     bytes: Loaded<D>,
-    /// Blocks that could not be read; zeros stand for them.
-    pub unreadable: u32,
+    /// The locations of blocks that could not be read; zeros stand for them.
+    pub unreadable: BTreeSet<u32>,
 }
 
 /// What was read at once, or put together from blocks.
@@ -49,11 +52,32 @@ impl FoundBatch {
     pub fn next_record(&self) -> u64 {
         self.first_record + self.records.len() as u64
     }
+
+    /// The blocks of volumes whose data it holds, in order: location, chunk, block and version.
+    pub fn each_block(&self, geometry: &ShardGeometry, mut each: impl FnMut(u32, ChunkId, u32, Version)) {
+        let mut location = geometry.location(self.segment, self.data_offset);
+        for record in &self.records {
+            let mut at = location;
+            each_block(record, |chunk, block, version| {
+                each(at, chunk, block, version);
+                at += 1;
+            });
+            location += record.data_blocks();
+        }
+    }
 }
 
 impl<'a, D: Disk> Window<'a, D> {
     pub fn new(disk: &'a D, geometry: &'a ShardGeometry, segment: u32) -> Window<'a, D> {
-        Window { disk, geometry, segment, start: 0, len: 0, bytes: Loaded::Pieces(Vec::new()), unreadable: 0 }
+        Window {
+            disk,
+            geometry,
+            segment,
+            start: 0,
+            len: 0,
+            bytes: Loaded::Pieces(Vec::new()),
+            unreadable: BTreeSet::new(),
+        }
     }
 
     /// `len` bytes at `offset`, both whole blocks within the segment.
@@ -91,7 +115,7 @@ impl<'a, D: Disk> Window<'a, D> {
                     Err(e) => {
                         tracing::warn!(segment = self.segment, offset = offset as usize + at, "unreadable: {e}");
                         read.resize(at + BLOCK, 0);
-                        self.unreadable += 1;
+                        self.unreadable.insert(self.geometry.location(self.segment, offset + *at as u32));
                     }
                 }
             }
@@ -150,5 +174,19 @@ impl<'a, D: Disk> Window<'a, D> {
             r.data_crcs(|crc| good &= blocks.next().is_some_and(|b| levee_checksum::checksum(b) == crc));
         }
         good
+    }
+}
+
+/// The blocks whose data a record brought, in order.
+fn each_block(r: &Record, mut each: impl FnMut(ChunkId, u32, Version)) {
+    match r {
+        Record::Write { chunk, kind: BlockKind::Data, version, block, count, .. } => {
+            (*block..*block + *count).for_each(|b| each(*chunk, b, *version));
+        }
+        Record::Repair { chunk, entries, .. } => {
+            entries.iter().filter(|e| e.kind == BlockKind::Data).for_each(|e| each(*chunk, e.block, e.version));
+        }
+        Record::Move { blocks } => blocks.iter().for_each(|m| each(m.chunk, m.block, m.version)),
+        _ => {}
     }
 }

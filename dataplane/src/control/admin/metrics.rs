@@ -298,6 +298,7 @@ mod tests {
                 io: BTreeMap::new(),
                 disks: BTreeMap::from([(0, share(n))]),
                 links: vec![],
+                findings: vec![],
             })
             .collect();
         let mut out = Text::default();

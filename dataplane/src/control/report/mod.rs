@@ -58,7 +58,7 @@ impl Reporter {
         let (mut complaint, controller) = (Complaint::default(), &self.node.controller);
         loop {
             let deleted = controller.borrow().deletes_to_confirm();
-            let cores = self.node.cores.report().await;
+            let cores = self.ask_cores().await;
             let (links, damaged) = (seen(&cores), self.damaged_copies(&cores));
             let demands: Vec<_> = cores.iter().flat_map(|core| &core.volumes).filter_map(|v| v.demand).collect();
             self.follower.notice_stopped(&cores);
@@ -87,6 +87,17 @@ impl Reporter {
                 () = self.follower.closed.notified() => {}
             }
         }
+    }
+
+    /// Also queues the findings of the shards for the next heartbeats.
+    async fn ask_cores(&self) -> Vec<CoreReport> {
+        if !self.node.controller.borrow().wants_shard_findings() {
+            return self.node.cores.report().await;
+        }
+        let mut cores = self.node.cores.report_with_findings().await;
+        let findings = cores.iter_mut().flat_map(|core| core.findings.drain(..));
+        self.node.controller.borrow_mut().add_shard_findings(findings);
+        cores
     }
 
     /// Divides the node's limit among the volumes that have something to copy.

@@ -23,7 +23,7 @@ use levee_core::ports::Runtime;
 use levee_core::replica::DiskShards;
 use levee_core::store::{self, LargestIds, Superblock, Usage};
 use levee_core::sync::join_all;
-use levee_proto::api::{DiskLoad, Load};
+use levee_proto::api::{DiskLoad, Findings, Load};
 use levee_proto::{ChunkId, DiskId};
 use recover::{check, fail_if_stalled, recover, recover_soundly};
 use slot::{Attempts, Slot, Standing};
@@ -244,6 +244,14 @@ impl Shards {
         all.sort_by_key(|r| r.chunk);
         all.truncate(max);
         all
+    }
+
+    /// The bad blocks that shards have found since the last call.
+    pub fn take_findings(&self) -> Vec<Findings> {
+        let disks = self.disks.borrow();
+        let slots = disks.values().flat_map(|disk| disk.mine.values());
+        let of = |slot: &Slot| slot.standing.borrow().shard.as_ref().map(|(shard, _)| shard.take_findings());
+        slots.filter_map(of).flatten().collect()
     }
 
     /// The largest ids on all disks.

@@ -47,14 +47,29 @@ impl Scene {
         world.rt().sleep(POLL).await;
         let blocks = self.blocks_of(id, &victim).await;
         let Some((_, data)) = blocks.get(world.below(blocks.len().max(1) as u64) as usize) else { return };
-        let Some(_sector) = self.damage(&victim, data, false) else { return };
+        let Some(sector) = self.damage(&victim, data, false) else { return };
 
         if !world.one_in(3) {
             self.replace_absent(volume, &places[..spare]).await;
             self.settle().await;
+        } else if self.is_read_by_restart(&sector).await {
+            self.unread.take();
+            self.settle().await;
         }
         self.verify_and_detach(volume, victim.node).await;
         self.settle().await;
+    }
+
+    /// Restarts the sector's node. Returns whether the recovery of its log has failed to read the sector.
+    async fn is_read_by_restart(&self, sector: &BadSector) -> bool {
+        let (world, disk) = (&self.world, &sector.node.disks[sector.index].disk);
+        self.stop_nodes(&[sector.node.id]);
+        let (before, end) = (disk.bad_reads(), world.rt().now() + RECOVERY);
+        self.start_nodes();
+        while sector.node.process.borrow().as_ref().is_some_and(|it| !it.is_serving()) && world.rt().now() < end {
+            world.rt().sleep(Duration::from_millis(1)).await;
+        }
+        disk.bad_reads() > before
     }
 
     fn damage(&self, place: &ReplicaPlace, data: &[u8], anywhere: bool) -> Option<BadSector> {

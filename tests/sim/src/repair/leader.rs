@@ -55,13 +55,17 @@ impl Scene {
     fn hear(&self, process: &Process) {
         let beat = heartbeat(&self.world, process);
         self.leader.borrow_mut().observed.heartbeat(process.node, beat, Moment(self.world.rt().now()));
+        if process.controller.borrow().wants_shard_findings() {
+            let shards = process.shards.borrow();
+            process.controller.borrow_mut().add_shard_findings(shards.values().flat_map(|shard| shard.take_findings()));
+        }
         let closed = process.controller.borrow().findings_to_report();
         if !closed.is_empty() {
             let count = closed.len();
             let command =
                 RecordFindings { findings: closed.into_iter().map(|it| (process.node, it)).collect(), is_final: true };
             self.world.log(|| format!("{command:?}"));
-            self.world.meta().apply(&command).expect("a gateway's findings are valid");
+            self.world.meta().apply(&command).expect("the findings are valid");
             if !self.world.one_in(LOSS) {
                 process.controller.borrow_mut().findings_reported(count);
             }

@@ -43,6 +43,7 @@ pub const REPAIR_MUTANTS: &[&str] = &[
     "a copy is dropped without reading the others",
     "a dead source holds up its own replacement",
     "a lost disk raises no doubt",
+    "a store keeps bad blocks to itself",
     "an old report covers the replacements of a removed disk",
 ];
 

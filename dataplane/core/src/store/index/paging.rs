@@ -1,6 +1,7 @@
 //! Which pages of the index are in memory, and which are left to the log. No I/O: see `pages`.
 
 use super::Index;
+use crate::store::bad_blocks::Loading;
 use crate::store::image::{Image, StoredPage};
 use crate::store::limits::*;
 use crate::store::packed::Packed;
@@ -72,7 +73,7 @@ impl Index {
     /// The entries of a page were read from the log. `None`: they are lost, and the replica lacks them. Whether that is
     /// new.
     pub fn bring_back(&mut self, page: &StoredPage, read: Option<Packed>, ledger: &mut impl Ledger) -> bool {
-        let mut is_lost = false;
+        let (mut is_lost, ledger) = (false, &mut Loading::new(ledger));
         self.with(page.chunk, u64::MAX, |r| match read {
             Some(entries) => r.chains.bring_back(page.first, &page.image, entries, ledger),
             None => {
@@ -84,6 +85,9 @@ impl Index {
                 }
             }
         });
+        if ledger.has_lost_entry {
+            self.bad_chunks.note(page.chunk);
+        }
         is_lost
     }
 

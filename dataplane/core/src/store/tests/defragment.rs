@@ -98,6 +98,7 @@ fn an_unreadable_page_of_the_index_is_not_given_up() {
     make_due(&shard);
     settle(&w);
     assert!(!shard.inner().state.borrow().index.fragmented.has_due());
+    assert_eq!(shard.take_findings().len(), 1);
     w.disk.make_readable(pos);
     w.assert_state(&shard, &model);
 }
@@ -139,6 +140,7 @@ fn a_bad_read_does_not_replace_good_data() {
         fault(&w.disk, 3);
         make_due(&shard);
         settle(&w);
+        assert_eq!(shard.take_findings().len(), 1);
         w.assert_state(&shard, &model);
     }
 }

@@ -1,6 +1,7 @@
 //! Tests of the whole shard against a plain model, on a disk in memory.
 
 mod aged;
+mod bad_blocks;
 mod basic;
 mod campaign;
 mod convert;
