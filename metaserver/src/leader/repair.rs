@@ -11,6 +11,7 @@ use levee_leader::observed::fullness;
 use levee_leader::work::{Decisions, Leader, Time};
 use levee_meta_state::{
     AttachRepair, Command, DetachRepair, EnableFeature, SetBackgroundRate, SetDisk, StartRebalance, Subject,
+    SuspendForRepair,
 };
 use levee_proto::api::{CapacityLevel, RebalanceRequest};
 use std::sync::Arc;
@@ -116,6 +117,9 @@ fn tell(app: &App, command: &Command) {
         }
         Command::AttachRepair(AttachRepair { volume, node }) => {
             tracing::info!("volume '{}', which is detached, is opened on node {node} for repair", name(*volume));
+        }
+        Command::SuspendForRepair(SuspendForRepair { user, node }) => {
+            tracing::info!("volume '{}', whose node is dead, is opened on node {node} for repair", name(user.volume));
         }
         Command::DetachRepair(DetachRepair { volume, .. }) => {
             tracing::info!("the repair of volume '{}' ends", name(*volume))

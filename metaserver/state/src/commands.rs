@@ -59,7 +59,7 @@ use crate::volumes::reassign::Reassign;
 use crate::volumes::storage::{SetTypeStorage, StepStorageChange};
 use crate::volumes::temporary::{AttachTemporarily, DetachOwned};
 use crate::volumes::trash::{EvictTrash, InTrash, TrashVolume, TrashVolumes};
-use crate::volumes::unused::{AttachRepair, DetachRepair};
+use crate::volumes::unused::{AttachRepair, DetachRepair, SuspendForRepair};
 use levee_proto::api::*;
 use serde::{Deserialize, Serialize};
 
@@ -118,6 +118,7 @@ commands! {
     SetDisk(SetDisk),
     AttachRepair(AttachRepair),
     DetachRepair(DetachRepair),
+    SuspendForRepair(SuspendForRepair),
     SetBackgroundRate(SetBackgroundRate),
     BeginSnapshots(BeginSnapshots),
     Moved(OnVolume<Moved>),

@@ -119,4 +119,4 @@ pub use volumes::restore::RestoreReports;
 pub use volumes::storage::{SetTypeStorage, StepStorageChange};
 pub use volumes::temporary::{AttachTemporarily, DetachOwned};
 pub use volumes::trash::{EvictTrash, Eviction, InTrash, TrashVolume, TrashVolumes};
-pub use volumes::unused::{AttachRepair, DetachRepair};
+pub use volumes::unused::{AttachRepair, DetachRepair, SuspendForRepair};

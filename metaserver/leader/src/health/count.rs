@@ -66,7 +66,7 @@ fn sweep(view: &View<'_>, census: &mut Census) {
     // A repair that has ended must not be started again for what it has done.
     let closed: Vec<(VolumeId, &Volume)> = (census.volumes.iter())
         .filter_map(|(id, counted)| Some((*id, state.volume(*id).filter(|it| Some(it.epoch) != counted.closed_at)?)))
-        .filter(|(_, volume)| volume.attachment.is_none())
+        .filter(|(_, volume)| !volume.is_open())
         .collect();
     for (id, volume) in closed {
         census.walks.remove(&id);
@@ -117,12 +117,12 @@ impl Sweep<'_> {
         }
         self.budget = self.budget.saturating_sub(1);
         counter.add_waiting(&flaws);
-        let is_scrub_due = volume.user().is_none() && volume.is_scrub_due(self.view.now_ms);
+        let is_scrub_due = self.view.is_unattended(volume) && volume.is_scrub_due(self.view.now_ms);
         let shortfall = Shortfall { is_scrub_due, ..counter.found };
         if shortfall == Shortfall::default() {
             census.volumes.remove(&id);
         } else {
-            let closed_at = volume.attachment.is_none().then_some(volume.epoch);
+            let closed_at = (!volume.is_open()).then_some(volume.epoch);
             census.volumes.insert(id, Counted { closed_at, shortfall });
         }
         true
@@ -134,11 +134,16 @@ impl Sweep<'_> {
             disks: (disk_changes, self.layout),
             behind: flaws.behind.clone(),
             has_lost_version: flaws.lost_version.is_some(),
-            is_offline: volume.user().map(|user| self.view.is_down(user.node)),
+            is_offline: self.is_offline(volume),
             storage: (volume.copies, volume.min_copies, volume.class),
             storage_change: volume.storage_change.clone(),
             has_reservation: volume.cold.as_ref().is_some_and(|cold| cold.reserved.is_some()),
         }
+    }
+
+    /// Whether the node of its user is down; `None`: it has no user, or that node is dead.
+    fn is_offline(&self, volume: &Volume) -> Option<bool> {
+        volume.user().filter(|_| !self.view.is_unattended(volume)).map(|user| self.view.is_down(user.node))
     }
 
     /// Counts at most `most` chunks from an index on, and returns the index of the next one.
@@ -161,7 +166,7 @@ impl Sweep<'_> {
                 chunk.replicas.iter().filter(|it| !disks.reachable.contains(&it.disk) && !state.is_on_dead_disk(it));
             absent.count() <= usize::from(chunk.replicas.len() > copies) && !lacks_quorum(chunk)
         };
-        let is_offline = volume.user().is_some_and(|user| self.view.is_down(user.node));
+        let is_offline = self.is_offline(volume);
         let mut chunks = volume.chunks.range(from..);
         for (_, chunk) in chunks.by_ref().take(most) {
             self.budget = self.budget.saturating_sub(1);
@@ -174,7 +179,8 @@ impl Sweep<'_> {
             found.crowded += u32::from(self.spread.is_crowded(volume, chunk));
             if chunk.replicas.iter().any(|it| disks.leaving.contains(&it.disk)) {
                 found.lacks_nodes |= !has_node(chunk);
-                found.is_held_up |= is_offline || !can_change(chunk) || (lacks_copies && flaws.lost_version.is_some());
+                found.is_held_up |=
+                    is_offline == Some(true) || !can_change(chunk) || (lacks_copies && flaws.lost_version.is_some());
             }
             if is_waiting {
                 found.waiting += 1;
@@ -183,7 +189,7 @@ impl Sweep<'_> {
         }
         let next = chunks.next().map(|(index, _)| *index);
         counter.found.needs_gateway = next.is_none()
-            && volume.user().is_none()
+            && is_offline.is_none()
             && state.needs_repair(volume, |chunk| has_node(chunk) && can_change(chunk));
         next
     }

@@ -10,6 +10,7 @@ mod condition;
 mod copies;
 mod count;
 pub mod credentials;
+mod dead_nodes;
 mod evictions;
 mod keys;
 mod links;

@@ -8,7 +8,7 @@ use levee_meta_state::State;
 use levee_proto::api::*;
 use levee_proto::{NodeId, VolumeId};
 use std::cell::OnceCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What it is derived from.
 pub struct View<'a> {
@@ -32,6 +32,8 @@ pub struct View<'a> {
     copies: OnceCell<BTreeMap<NodeId, u64>>,
     /// What is known of nodes beside their states: each takes a look at all others.
     nodes: OnceCell<BTreeMap<NodeId, (NodeCondition, Option<String>)>>,
+    /// The dead nodes, once somebody has asked.
+    pub(super) dead: OnceCell<BTreeSet<NodeId>>,
 }
 
 impl<'a> View<'a> {
@@ -50,6 +52,7 @@ impl<'a> View<'a> {
             member_key_problems: BTreeMap::new(),
             copies: OnceCell::new(),
             nodes: OnceCell::new(),
+            dead: OnceCell::new(),
         }
     }
 

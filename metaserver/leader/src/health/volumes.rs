@@ -27,7 +27,7 @@ pub fn derive(view: &View<'_>, at_risk: &[(VolumeId, VolumeRedundancy)], all: &m
     }
     found.extend(view.held_failovers.iter().filter_map(|id| view.state.volume(*id)).map(crashing));
     let away = view.state.node_ids().filter(|node| view.is_down(*node) && !view.runs_outdated(*node));
-    let left = away.flat_map(|node| view.state.attached_volumes(node).map(move |id| (node, id)));
+    let left = away.flat_map(|node| view.state.used_volumes(node).map(move |id| (node, id)));
     found.extend(left.filter_map(|(node, id)| abandoned(view, node, id)).take(MAX_CONDITIONS));
     let mut stranded = BTreeSet::new();
     for (id, report) in view.observed.notable(view.state, is_notable).take(MAX_LOOKED_AT) {
@@ -46,7 +46,7 @@ pub fn derive(view: &View<'_>, at_risk: &[(VolumeId, VolumeRedundancy)], all: &m
         if damage.is_blocking && !is_served {
             stranded.insert(id);
         } else if !stranded.contains(&id) {
-            found.extend(view.state.volume(id).map(|volume| damaged(volume, &damage)));
+            found.extend(view.state.volume(id).map(|volume| damaged(view, volume, &damage)));
         }
     }
     for (id, redundancy) in
@@ -81,6 +81,7 @@ fn background_work(view: &View<'_>, id: VolumeId, node: NodeId) -> Option<Condit
     let which = match &volume.trashed {
         Some(trashed) => format!("volume {} in the trash", trashed.name),
         None if volume.name.starts_with('.') => "data that clones share".into(),
+        None if volume.user().is_some() => format!("offline volume {}", volume.name),
         None => format!("detached volume {}", volume.name),
     };
     let what = format!("{which} is being {work} on {}", view.name(node));
@@ -192,12 +193,12 @@ fn is_stranded(view: &View<'_>, report: &VolumeReport) -> bool {
 }
 
 /// A volume with damaged copies that the others can repair.
-fn damaged(volume: &Volume, damage: &Damage) -> Condition {
+fn damaged(view: &View<'_>, volume: &Volume, damage: &Damage) -> Condition {
     let (name, disks) = (&volume.name, damage.disks.iter().map(ToString::to_string).collect::<Vec<_>>());
     let on = if disks.len() == 1 { "disk" } else { "disks" };
     let copies = if volume.cold.is_some() { "copies or fragments" } else { "copies" };
     let what = format!("volume {name} has damaged {copies} on {on} {}", disks.join(", "));
-    let todo = match volume.user() {
+    let todo = match volume.user().filter(|user| !view.is_dead(user.node)) {
         Some(_) if damage.is_blocking => {
             let end = if volume.has_initiators() { "its initiators log out" } else { "you detach it" };
             format!("run `levee volume verify {name}` before {end}: otherwise it would have to be salvaged")
@@ -245,7 +246,7 @@ fn clone_of<'a>(view: &View<'a>, ancestor: VolumeId) -> Option<&'a str> {
 
 /// A volume whose node is away.
 fn abandoned(view: &View<'_>, node: NodeId, id: VolumeId) -> Option<Condition> {
-    let volume = view.state.volume(id).filter(|volume| volume.user().is_some())?;
+    let volume = view.state.volume(id)?;
     let (name, gateway) = (&volume.name, view.name(node));
     let severity = if view.is_maintained(node) { Severity::Info } else { Severity::Error };
     let what = format!("volume {name} is offline: node {gateway}, which serves it, is unreachable");
@@ -254,8 +255,8 @@ fn abandoned(view: &View<'_>, node: NodeId, id: VolumeId) -> Option<Condition> {
         false => format!("start {gateway}, or attach the volume to another node, which takes it from its guest"),
     };
     let offline = of(name, ConditionWord::Down, severity, what).doing(todo);
-    Some(if view.observed.census.of(id).is_held_up {
-        offline.doing("its copies are not repaired until then")
+    Some(if view.observed.census.of(id).is_held_up && !view.is_unattended(volume) {
+        offline.doing(format!("its copies are repaired once {gateway} is back, or counts as dead"))
     } else {
         offline
     })

@@ -160,7 +160,11 @@ impl View<'_> {
         let redundancy = VolumeRedundancy { ancestor_incomplete, ..self.redundancy(info.id) };
         info.redundancy = (redundancy.chunks > 0 || ancestor_incomplete).then_some(redundancy);
         if let Some(attachment) = &mut info.attachment {
-            let report = self.observed.report(self.state, info.id);
+            // A gateway that repairs the volume in place of a dead node is not the user's, and ends that one's epoch.
+            let is_own = self.state.serves(attachment.node, info.id);
+            let report = self.observed.report(self.state, info.id).filter(|_| is_own);
+            let last = || self.observed.last_report(attachment.node, info.id).filter(|_| self.is_dead(attachment.node));
+            let report = report.or_else(last);
             attachment.report = report.map(|report| match self.is_down(attachment.node) {
                 true => outdated(report, redundancy),
                 false => VolumeReport { findings: None, ..report.clone() },

@@ -63,7 +63,7 @@ pub struct WalkInputs {
     pub disks: (u64, u64),
     pub behind: BTreeSet<DiskId>,
     pub has_lost_version: bool,
-    /// Whether the node of its user is down; `None`: it has no user.
+    /// Whether the node of its user is down; `None`: it has no user, or that node is dead.
     pub is_offline: Option<bool>,
     pub storage: (u8, u8, Option<DiskClass>),
     pub storage_change: Option<Box<StorageChange>>,

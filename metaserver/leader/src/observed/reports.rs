@@ -352,6 +352,11 @@ impl Observed {
         Some(report).filter(|r| r.epoch == volume.epoch)
     }
 
+    /// What the node said last about the volume, in whichever epoch.
+    pub fn last_report(&self, node: NodeId, id: VolumeId) -> Option<&VolumeReport> {
+        self.nodes.get(&node)?.volumes.get(&id)
+    }
+
     /// Every report about a present attachment.
     pub fn reports<'a>(&'a self, state: &'a State) -> impl Iterator<Item = (VolumeId, &'a VolumeReport)> {
         let all = self.nodes.values().flat_map(|heard| heard.volumes.keys());

@@ -11,7 +11,7 @@ use crate::Moment;
 use crate::health::View;
 use crate::limits::{GIVEN_UP_WINDOW, HOLD_REST, MAX_DOUBLINGS};
 use crate::observed::reports::one_line;
-use levee_meta_state::{Command, Decider, Disk, SetDisk, State};
+use levee_meta_state::{Command, Decider, Disk, SetDisk};
 use levee_probe::mutant;
 use levee_proto::api::DiskState;
 use levee_proto::{DiskId, NodeId};
@@ -49,7 +49,7 @@ impl Absences {
         if silent.is_empty() {
             return None;
         }
-        if let Some(why) = most_are_down(view) {
+        if let Some(why) = view.most_are_down() {
             self.most_down = Some(view.now);
             return Some(why);
         }
@@ -139,25 +139,6 @@ fn is_back(view: &View<'_>, id: DiskId, disk: &Disk) -> bool {
         && view.observed.disk_works(disk.node, id)
         && !view.observed.may_be_blocked(disk.node, view.now)
         && view.unreported_nodes().next().is_none()
-}
-
-/// Why so many nodes being down looks like a fault of this member's network rather than theirs.
-fn most_are_down(view: &View<'_>) -> Option<String> {
-    let nodes = nodes_that_matter(view.state);
-    let down = nodes.iter().filter(|id| view.is_down(**id) || view.observed.is_blocked(**id, view.now)).count();
-    (2 * down > nodes.len()).then(|| {
-        format!(
-            "{down} of {} nodes are down, more than half: no disk is declared dead, since this may be a network \
-             failure; start the nodes, or declare lost disks dead with `levee disk fail ID`",
-            nodes.len()
-        )
-    })
-}
-
-/// Those with a disk that still counts, or on which something was placed.
-fn nodes_that_matter(state: &State) -> BTreeSet<NodeId> {
-    let matters = |disk: &Disk| disk.state() != DiskState::Dead || disk.live() > 0;
-    state.disks().filter(|(_, disk)| matters(disk)).map(|(_, disk)| disk.node).collect()
 }
 
 fn seconds(time: Duration) -> String {

@@ -1,4 +1,5 @@
-//! The reasons for which a volume without a user needs a gateway. Each lasts until its work is done.
+//! The reasons for which a volume needs a gateway if it has no user, or that user's node is dead.
+//! Each lasts until its work is done.
 
 use crate::health::View;
 use crate::limits::{MAX_CHECKS, MAX_CHORES, MAX_PACK_PASSES, MAX_REPAIRS, MAX_SCRUBS};
@@ -43,16 +44,13 @@ impl Need {
     /// The volumes that have this need, whether they are open or not.
     pub fn volumes(self, view: &View<'_>) -> BTreeSet<VolumeId> {
         let (state, census) = (view.state, &view.observed.census);
-        let with_chores = || {
-            let ids = state.chores().chain(state.repairs().map(|(id, _)| id).filter(|id| state.has_chores(*id)));
-            ids.filter_map(|id| Some((id, state.volume(id)?.history())))
-        };
+        let with_chores = || state.chores().filter_map(|id| Some((id, state.volume(id)?.history())));
         let mut ids: BTreeSet<VolumeId> = match self {
             Need::Repair => repairs(view),
             Need::Check => {
                 // A check without the restarted disks would have to be repeated.
                 let is_early = view.observed.is_any_opening(view.now);
-                let is_due = |id: &VolumeId| view.is_unconfirmed(*id) && (!is_early || state.is_attached(*id));
+                let is_due = |id: &VolumeId| view.is_unconfirmed(*id) && (!is_early || view.has_gateway(*id));
                 census.doubtful.keys().copied().filter(is_due).collect()
             }
             Need::Chore => with_chores()
@@ -68,7 +66,7 @@ impl Need {
                 .collect(),
         };
         let can_open = |id| self.is_requested() || !(state.is_recovering() || state.is_blocked(id));
-        ids.retain(|id| state.volume(*id).is_some_and(|volume| volume.user().is_none()) && can_open(*id));
+        ids.retain(|id| state.volume(*id).is_some_and(|volume| view.is_unattended(volume)) && can_open(*id));
         ids
     }
 }
@@ -80,7 +78,7 @@ fn repairs(view: &View<'_>) -> BTreeSet<VolumeId> {
     // Copies also catch up during maintenance, since the next node can be stopped only then.
     let flawed = census.doubtful.keys().copied().chain(open());
     let mut ids: BTreeSet<VolumeId> = flawed.filter(|id| can_mend_flaws(view, *id)).collect();
-    ids.retain(|id| damage.get(id).is_none_or(|damage| !damage.is_blocking) || state.is_attached(*id));
+    ids.retain(|id| damage.get(id).is_none_or(|damage| !damage.is_blocking) || view.has_gateway(*id));
     ids.extend(open().filter(|id| state.volume(*id).is_some_and(|volume| state.awaits_gateway(volume))));
 
     // The census can lag behind a gateway.

@@ -1,4 +1,4 @@
-//! Opens volumes without a user for their [needs](Need), and closes them again.
+//! Opens volumes without a user, or whose user's node is dead, for their [needs](Need), and closes them again.
 //!
 //! A volume stays open while it holds a slot. Repair slots go to the volumes that can lose the fewest further copies,
 //! and are taken from less urgent ones. Work that stalls gives up its slots, and is retried after other work,
@@ -9,9 +9,9 @@ use super::salvages;
 use crate::Moment;
 use crate::health::View;
 use crate::limits::{CONFIRM_WAIT, MAX_DOUBLINGS, REPAIR_REST, REPAIR_SETTLED, REPAIR_STALL, STALL_MEMORY};
-use levee_meta_state::{AttachRepair, Command, DetachRepair, VolumeAttachment};
+use levee_meta_state::{AttachRepair, Command, DetachRepair, SuspendForRepair, VolumeAttachment};
 use levee_probe::mutant;
-use levee_proto::api::{ServeState, VolumeReport};
+use levee_proto::api::{AttachmentId, ServeState, VolumeReport};
 use levee_proto::{NodeId, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -49,11 +49,17 @@ fn progress(it: &VolumeReport) -> Progress {
     (it.state, [degraded, leaving, it.copied_bytes, it.versions_progress, it.scrubbed_blocks])
 }
 
+/// The node of the user whose attachment has given way to a repair.
+fn suspended_user(view: &View<'_>, id: VolumeId) -> Option<NodeId> {
+    Some(view.state.volume(id)?.suspended.as_ref()?.node)
+}
+
 impl Scheduler {
     pub fn tend(&mut self, view: &View<'_>, commands: &mut Vec<Command>) {
         // Salvages and replicators end their own attachments.
         let works = |node| !view.is_down(node) && view.state.takes_volumes(node);
-        let is_kept = |id, node| salvages::is_running(view, id) || (view.state.is_kept_open(id) && works(node));
+        let is_replicated = |id| view.state.is_kept_open(id) && suspended_user(view, id).is_none();
+        let is_kept = |id, node| salvages::is_running(view, id) || (is_replicated(id) && works(node));
         let running: BTreeMap<_, _> = view.state.repairs().filter(|(id, it)| !is_kept(*id, it.node)).collect();
         self.open.retain(|id, open| running.get(id).is_some_and(|it| it.id == open.attachment));
         self.closed.retain(|_, closed| view.now < closed.at + STALL_MEMORY);
@@ -86,7 +92,7 @@ impl Scheduler {
             };
             view.now < closed.at + rest
         };
-        !view.state.is_attached(id) && !self.closed.get(&id).is_some_and(is_resting)
+        !view.has_gateway(id) && !self.closed.get(&id).is_some_and(is_resting)
     }
 
     fn assign(&mut self, view: &View<'_>, need: Need, volumes: BTreeSet<VolumeId>) {
@@ -96,7 +102,7 @@ impl Scheduler {
             let spare =
                 view.observed.census.of(id).spare.filter(|_| need == Need::Repair).into_iter().chain(held).min();
             let stalls = closed.filter(|_| held.is_none()).map_or(0, |closed| closed.stalls);
-            let turn = (held.is_none(), !view.state.is_attached(id), closed.map(|closed| closed.at));
+            let turn = (held.is_none(), !view.has_gateway(id), closed.map(|closed| closed.at));
             (stalls, spare.unwrap_or(usize::MAX), turn, id)
         };
         let ranked: BTreeSet<_> = volumes.into_iter().map(rank).collect();
@@ -105,7 +111,7 @@ impl Scheduler {
         self.slots.insert(need, chosen.map(|(_, spare, _, id)| (id, spare)).collect());
     }
 
-    /// Closes the volume if it is idle or stalled.
+    /// Closes the volume if it is idle or stalled, or if its user is back.
     fn watch(
         &mut self,
         view: &View<'_>,
@@ -122,6 +128,8 @@ impl Scheduler {
         open.idle = (!has_slot && view.serving(id).is_some()).then(|| open.idle.unwrap_or(now));
         let before = self.closed.get(&id).map_or(0, |closed| closed.stalls);
         let stalls = match () {
+            // A guest may be waiting.
+            () if suspended_user(view, id).is_some_and(|node| view.is_up(node)) => 0,
             // Another node can go on at once.
             () if view.is_down(attachment.node) => 0,
             () if open.idle.is_some_and(|since| now >= since + REPAIR_SETTLED) => 0,
@@ -139,18 +147,23 @@ impl Scheduler {
         let mut unused = all.clone();
         for volume in volumes {
             let mut nodes = view.observed.best_linked(&all, view.state, *volume, view.now);
+            let Some(record) = view.state.volume(*volume) else { continue };
+            nodes.retain(|node| !record.migrates_with(*node));
             if let Some(closed) = self.closed.get(volume).filter(|closed| closed.stalls > 0 && nodes.len() > 1) {
                 nodes.remove(&closed.node);
             }
             // A gateway can read all of a volume, so in a secured cluster it is a node that stores some of it anyway.
             let holders = if view.state.is_secured() { &view.state.holders(*volume) & &nodes } else { BTreeSet::new() };
             let choices = [&holders & &unused, holders, &nodes & &unused, nodes];
-            let Some(node) = choices.iter().find_map(|nodes| view.state.repairer(nodes)) else { return };
+            let Some(node) = choices.iter().find_map(|nodes| view.state.repairer(nodes)) else { continue };
             unused.remove(&node);
             if unused.is_empty() {
                 unused.clone_from(&all);
             }
-            commands.push(AttachRepair { volume: *volume, node }.into());
+            commands.push(match record.user().map(|user| AttachmentId { volume: *volume, attachment: user.id }) {
+                Some(user) => SuspendForRepair { user, node }.into(),
+                None => AttachRepair { volume: *volume, node }.into(),
+            });
         }
     }
 }

@@ -46,7 +46,7 @@ impl Changes {
         let mut active = state.moving_volumes();
         active.extend(state.repairs().map(|(id, _)| id));
         active.retain(|id| change_of(*id).is_some());
-        let is_detached = |id: VolumeId| state.volume(id).is_some_and(|volume| volume.user().is_none());
+        let is_detached = |id: VolumeId| state.volume(id).is_some_and(|volume| view.is_unattended(volume));
         let mut detached: BTreeSet<VolumeId> = active.iter().copied().filter(|id| is_detached(*id)).collect();
         active = active.into_iter().take(STEPS_PER_TICK).collect();
         let others = in_turn(state.storage_changes().filter(|id| !active.contains(id)), &mut self.last, STEPS_PER_TICK);
@@ -55,7 +55,7 @@ impl Changes {
             let Some(change) = change_of(id) else { continue };
             let has_gateway = !is_detached(id) || detached.contains(&id) || detached.len() < MAX_DETACHED;
             let is_whole = is_whole(view, id);
-            let may_move = !must_wait && (is_whole || !state.is_attached(id)) && has_gateway;
+            let may_move = !must_wait && (is_whole || !view.has_gateway(id)) && has_gateway;
             let targets = destinations.targets(&planned, may_move);
             let new = || Watched { started_ms: change.started_ms, ..Watched::default() };
             let watched = self.watched.entry(id).or_insert_with(new);

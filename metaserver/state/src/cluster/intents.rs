@@ -74,7 +74,8 @@ impl State {
                 let volume = self.tables.volumes.get(id)?;
                 let attachment = volume.attachment.as_ref()?;
                 let versions = volume.history().number;
-                let (tenure, borrowed) = (volume.tenure(attachment.tenure()), volume.is_borrowed());
+                let (tenure, borrowed) =
+                    (volume.tenure(attachment.tenure()), volume.is_borrowed() && !attachment.repair);
                 let (attachment, repair) = (attachment.id, attachment.repair);
                 Some(AttachIntent {
                     volume: *id,

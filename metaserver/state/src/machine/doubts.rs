@@ -1,7 +1,7 @@
 //! Queries about doubts, scrubs and retired replicas, and the events that put all volumes in doubt.
 
 use crate::limits::SCRUB_PERIOD_MS;
-use crate::machine::level::FINDINGS;
+use crate::machine::level::{FINDINGS, RELEASE_0_5};
 use crate::machine::records::doubts::{Doubt, ScrubPosition};
 use crate::machine::records::nodes::Retired;
 use crate::machine::records::volumes::{Chunk, Volume};
@@ -70,7 +70,9 @@ impl State {
         let is_due = |id| {
             self.doubt_of(id).is_some_and(|it| (!it.is_final && it.gateway.is_none()) || (is_planned && it.recheck))
         };
-        let closed = self.tables.volumes.iter().filter(|(id, volume)| volume.attachment.is_none() && !is_due(**id));
+        // An attachment to a dead node stays unopened after a repair.
+        let is_closed = |it: &Volume| it.attachment.is_none() || (self.level() >= RELEASE_0_5 && !it.is_open());
+        let closed = self.tables.volumes.iter().filter(|(id, volume)| is_closed(volume) && !is_due(**id));
         let affected = closed.filter(|(_, volume)| volume.places().any(|(_, place)| disks.contains(&place.disk)));
         for id in affected.map(|(id, _)| *id).collect::<Vec<_>>() {
             match self.doubt_of(id).cloned().unwrap_or(Doubt { is_final: true, ..Doubt::default() }) {
@@ -101,7 +103,7 @@ impl State {
             damaged: doubt.map(|doubt| doubt.flaws.damaged.clone()).unwrap_or_default(),
             next: position.next,
             idle_ms: self.clock_ms().saturating_sub(position.advanced_ms),
-            at_once: volume.user().is_none() && volume.is_scrub_due(self.clock_ms()),
+            at_once: (volume.user().is_none() || volume.suspended.is_some()) && volume.is_scrub_due(self.clock_ms()),
         }))
     }
 

@@ -21,6 +21,8 @@ pub(crate) struct Index {
     pub attached: BTreeMap<NodeId, BTreeSet<VolumeId>>,
     /// Volumes that are attached for repair.
     pub repairs: BTreeSet<VolumeId>,
+    /// Volumes whose user's attachment is suspended, by the user's node.
+    pub suspended: BTreeSet<(NodeId, VolumeId)>,
     /// Volumes whose attachment has a home to return to.
     pub failed_over: BTreeSet<VolumeId>,
     /// Volumes with a pending migration.
@@ -70,7 +72,7 @@ impl Index {
         let (history, attachment) = (volume.history(), volume.attachment.as_ref());
         let sets = [
             (&mut self.repairs, attachment.is_some_and(|attachment| attachment.repair)),
-            (&mut self.failed_over, attachment.is_some_and(|attachment| attachment.home.is_some())),
+            (&mut self.failed_over, volume.user().is_some_and(|user| user.home.is_some())),
             (&mut self.migrating, volume.migration.is_some()),
             (&mut self.snapshotted, !history.snapshots.is_empty()),
             (&mut self.chores, history.has_chores()),
@@ -81,6 +83,9 @@ impl Index {
         sets.into_iter().filter(|(_, is_member)| *is_member).for_each(|(set, _)| note(set, id, is_listed));
         if let Some(trashed) = &volume.trashed {
             note(&mut self.trash, (trashed.since_ms, id), is_listed);
+        }
+        if let Some(user) = &volume.suspended {
+            note(&mut self.suspended, (user.node, id), is_listed);
         }
         if let Some(attachment) = attachment {
             let served = self.attached.entry(attachment.node).or_default();

@@ -204,7 +204,8 @@ impl State {
         ensure!((1..=self.tables.last.volume).contains(&id.0), "volume {id} was never given out");
         ensure!(volume.epoch <= Epoch::MAX, "volume {id} has epoch {}", volume.epoch);
         ensure!(volume.geometry.is_valid(), "volume {id} has a wrong geometry");
-        if let Some(attachment) = &volume.attachment {
+        ensure!(volume.suspended.is_none() || self.index.repairs.contains(&id), "volume {id} is suspended in vain");
+        for attachment in volume.attachment.iter().chain(volume.suspended.as_deref()) {
             let last = self.tables.last.attachment;
             ensure!((1..=last).contains(&attachment.id), "attachment {} was never given out", attachment.id);
             ensure!(seen.attachments.insert(attachment.id), "attachment {} is in use twice", attachment.id);

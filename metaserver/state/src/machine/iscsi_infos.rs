@@ -64,7 +64,7 @@ impl State {
 
     pub fn served_by_target(&self, node: NodeId) -> Vec<ServedVolume> {
         let served = |id| Some(ServedVolume { id, tenure: self.volume(id)?.target_attachment()?.tenure() });
-        self.attached_volumes(node).filter_map(served).collect()
+        self.used_volumes(node).filter_map(served).collect()
     }
 
     fn target_name(&self, id: VolumeId) -> String {

@@ -108,7 +108,7 @@ impl State {
 
     pub(crate) fn volume_info(&self, id: VolumeId) -> Result<VolumeInfo, Problem> {
         let volume = self.tables.volumes.get(&id).ok_or_else(|| no_volume(id))?;
-        let attachment = volume.attachment.as_ref().map(|a| Attachment {
+        let attachment = volume.user().or(volume.attachment.as_ref()).map(|a| Attachment {
             node: a.node,
             node_name: self.node_name(a.node),
             attachment: a.id,

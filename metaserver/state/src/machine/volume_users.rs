@@ -52,17 +52,42 @@ impl State {
         old.map(|old| *old)
     }
 
-    /// A pending migration or salvage ends with it.
+    /// A pending migration or salvage ends with it, and so does a suspended attachment.
     pub(crate) fn drop_attachment(&mut self, id: VolumeId) {
         self.end_salvage(id, Some("the volume was attached or changed before the salvage had finished"));
         self.replace_migration(id, None);
-        if let Some(gone) = self.update_volume(id, |volume| volume.attachment.take()).flatten() {
+        let take = |volume: &mut Volume| {
+            volume.suspended = None;
+            volume.attachment.take()
+        };
+        if let Some(gone) = self.update_volume(id, take).flatten() {
             self.touch(gone.node);
         }
     }
 
+    /// Ends an attachment for repair. A suspended user gets the volume back, and continues its tenure.
+    pub(crate) fn end_repair(&mut self, id: VolumeId) {
+        let Some(user) = self.volume(id).and_then(|volume| volume.suspended.clone()) else {
+            return self.drop_attachment(id);
+        };
+        // The new id makes a node that was only cut off close its fenced gateway.
+        self.hand_over(id, user.node, false);
+        self.set_tenure(id, Some(user.tenure()), user.home);
+        self.update_attachment(id, |attachment| attachment.resumed = user.resumed);
+    }
+
+    /// Replaces the attachment, and keeps a pending migration.
+    pub(crate) fn hand_over(&mut self, id: VolumeId, node: NodeId, repair: bool) {
+        let migration = self.replace_migration(id, None);
+        self.set_attachment(id, node, repair);
+        self.replace_migration(id, migration);
+    }
+
     /// Whoever serves the volume is to do so again, with another epoch.
     pub(crate) fn reattach(&mut self, id: VolumeId) {
+        if self.volume(id).is_some_and(|volume| volume.suspended.is_some()) {
+            return self.end_repair(id);
+        }
         let migration = self.replace_migration(id, None);
         let attachment = self.tables.volumes.get(&id).and_then(|volume| volume.attachment.clone());
         if let Some(attachment) = attachment {
@@ -96,6 +121,15 @@ impl State {
     /// The volumes that are attached to the node, also those that are attached for repair.
     pub fn attached_volumes(&self, node: NodeId) -> impl Iterator<Item = VolumeId> + '_ {
         self.index.attached.get(&node).into_iter().flatten().copied()
+    }
+
+    /// The volumes that users have attached to the node, also those that are being repaired on another.
+    pub fn used_volumes(&self, node: NodeId) -> impl Iterator<Item = VolumeId> + '_ {
+        self.attached_volumes(node).filter(|id| !self.index.repairs.contains(id)).chain(self.suspended_volumes(node))
+    }
+
+    pub(crate) fn suspended_volumes(&self, node: NodeId) -> impl Iterator<Item = VolumeId> + '_ {
+        self.index.suspended.range((node, VolumeId(0))..=(node, VolumeId(u64::MAX))).map(|(_, id)| *id)
     }
 
     /// Whether the volume is attached to the node.

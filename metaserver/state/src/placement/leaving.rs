@@ -119,7 +119,7 @@ impl Change for RemoveNode {
         // An operator cannot detach what the cluster opened for repair; it goes on elsewhere.
         let is_repair = |volume: &VolumeId| state.level() >= NODE_FEATURES && state.index.repairs.contains(volume);
         let repairs: Vec<VolumeId> = state.attached_volumes(id).filter(is_repair).collect();
-        let attached = state.attached_to(id) - repairs.len();
+        let attached = state.attached_to(id) - repairs.len() + state.suspended_volumes(id).count();
         if attached > 0 {
             let volumes = counted(attached as u64, "volume", "volumes");
             let advice = if state.served_by_target(id).is_empty() { "" } else { ": stop its iSCSI target" };
@@ -138,7 +138,7 @@ impl Change for RemoveNode {
             return Err(still_needed(&format!("node '{name}'")));
         }
         state.check_no_unknown_volumes(&disks, force)?;
-        repairs.into_iter().for_each(|volume| state.drop_attachment(volume));
+        repairs.into_iter().for_each(|volume| state.end_repair(volume));
         state.node_mut(id)?.removed = true;
         let earliest_ms = state.earliest_ms();
         if let Some(security) = &mut state.tables.security {

@@ -132,7 +132,7 @@ impl State {
         let volume = self.volume(id).filter(|_| self.tables.placement.local_copy)?;
         let (pass, user) = (volume.local_pass?, volume.user()?);
         let stays = user.home.is_none() && volume.migration.is_none() && volume.temporary_use().is_none();
-        (user.node == pass.node && stays).then_some(pass)
+        (user.node == pass.node && stays && volume.suspended.is_none()).then_some(pass)
     }
 
     /// The next step of the volume's pass; `None` if there is no pass, or it has to wait for other moves. `planned`

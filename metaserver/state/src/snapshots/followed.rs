@@ -84,10 +84,9 @@ impl State {
         self.versions_moved(id);
     }
 
-    /// Volumes that nobody has attached, and whose gateway would have something to do about versions.
+    /// Volumes whose gateway has something to do about versions, whether they have one or not.
     pub fn chores(&self) -> impl Iterator<Item = VolumeId> + '_ {
-        let detached = |id: &VolumeId| self.tables.volumes.get(id).is_some_and(|v| v.attachment.is_none());
-        self.index.chores.iter().copied().filter(detached)
+        self.index.chores.iter().copied()
     }
 
     /// Whether the volume's gateway has something to do about versions.

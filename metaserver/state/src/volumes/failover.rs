@@ -158,7 +158,7 @@ impl Failovers {
         let mut loads: BTreeMap<_, _> =
             fit.filter(|node| !sight.is_maintained(*node)).map(|node| (node, state.attached_to(node))).collect();
         let dead = state.node_ids().filter(move |node| self.is_dead(sight, *node) && !sight.is_maintained(*node));
-        dead.flat_map(move |node| state.attached_volumes(node)).filter_map(move |id| {
+        dead.flat_map(move |node| state.used_volumes(node)).filter_map(move |id| {
             // An import or export cannot follow its volume, and a migration has its own second node.
             let volume = state.volume(id).filter(|volume| state.job(id).is_none() && volume.migration.is_none())?;
             let (user, policy) = (volume.user()?, state.failover_of(volume)?);

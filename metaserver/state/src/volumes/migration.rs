@@ -44,6 +44,11 @@ impl Change for BeginMigration {
             None => return Err(conflict(format!("volume '{name}' has no user: run `levee volume attach` instead"))),
         };
         state.free_node(name, None, Some(to), alive)?;
+        // A node cannot both stand by for a volume and repair it.
+        if volume.suspended.is_some() {
+            state.end_repair(id);
+        }
+        let volume = &state.tables.volumes[&id];
         let is_path_taken = state.host(node) == state.host(source.node) && volume.second_socket != Some(source.tenure);
         let target = Party { node, tenure: state.tables.last.next_attachment() };
         state.update_volume(id, |volume| {
@@ -139,8 +144,11 @@ impl State {
         Party { node: request.node, tenure: kept.map_or(request.tenure, |user| user.tenure()) }
     }
 
+    /// A suspended user has no gateway that could go on.
     fn is_held_by(&self, id: VolumeId, party: Party) -> bool {
-        self.tables.volumes[&id].user().is_some_and(|user| (user.node, user.tenure()) == (party.node, party.tenure))
+        let volume = &self.tables.volumes[&id];
+        let user = volume.user().filter(|_| volume.suspended.is_none());
+        user.is_some_and(|user| (user.node, user.tenure()) == (party.node, party.tenure))
     }
 
     fn hand_to(&mut self, id: VolumeId, party: Party) -> Result<(), Problem> {
@@ -150,10 +158,8 @@ impl State {
         if self.tables.nodes.get(&party.node).is_none_or(|node| node.removed) {
             return Err(conflict(format!("node {} was removed: end the migration on its other node", party.node)));
         }
-        let pending = self.migration(id);
-        self.set_attachment(id, party.node, false);
+        self.hand_over(id, party.node, false);
         self.set_tenure(id, Some(party.tenure), None);
-        self.replace_migration(id, pending);
         Ok(())
     }
 

@@ -66,7 +66,7 @@ impl Change for Reassign {
             Reassignment::Failover => state.failover_of(volume).is_some_and(|policy| state.may_take_over(to, policy)),
             Reassignment::Failback => old.home == Some(to) && state.node(to).is_some_and(|node| !node.removed),
             Reassignment::Resume | Reassignment::Seize => to == old.node || state.takes_volumes(to),
-            Reassignment::Keep => to == old.node && old.home.is_some(),
+            Reassignment::Keep => to == old.node && old.home.is_some() && volume.suspended.is_none(),
         };
         if !is_allowed {
             return Err(outdated());

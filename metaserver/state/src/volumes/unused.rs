@@ -1,7 +1,15 @@
-//! Volumes that nobody uses are opened by the cluster itself to make their copies whole.
+//! Attachments for repair: the cluster opens volumes that have no gateway of a user.
+//!
+//! That includes volumes whose user's node is dead. The user's attachment is then *suspended*. Invariants:
+//! - The volume stays the user's: [`Volume::user`] and the API show that attachment, and the same operations are
+//!   refused or allowed as before.
+//! - The repair gateway has no socket, so nobody writes meanwhile. Its epoch fences a node that was only cut off.
+//! - When the repair ends, the user gets a new attachment of the same tenure.
 
-use crate::machine::{Answer, Change, Chunk, State, Thing, Volume, VolumeAttachment, conflict, no_volume, not_found};
-use levee_proto::api::{DiskState, PackInfo, Problem, VolumeInfo};
+use crate::machine::{
+    Answer, Change, Chunk, RELEASE_0_5, State, Thing, Volume, VolumeAttachment, conflict, no_volume, not_found,
+};
+use levee_proto::api::{AttachmentId, DiskState, PackInfo, Problem, VolumeInfo};
 use levee_proto::{NodeId, VolumeId};
 use serde::{Deserialize, Serialize};
 use std::cell::LazyCell;
@@ -41,7 +49,32 @@ impl Change for AttachRepair {
     }
 }
 
-/// Ends that. No change if a user has attached the volume meanwhile.
+/// The same for a volume whose user's node is dead, unless that attachment has changed since the decision.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SuspendForRepair {
+    pub user: AttachmentId,
+    pub node: NodeId,
+}
+
+impl Change for SuspendForRepair {
+    type Answer = ();
+    const LEVEL: u32 = RELEASE_0_5;
+    const TAKES_KEY: bool = false;
+
+    fn apply(&self, state: &mut State) -> Result<(), Problem> {
+        let SuspendForRepair { user: AttachmentId { volume: id, attachment }, node } = *self;
+        let volume = state.volume(id).ok_or_else(|| no_volume(id))?;
+        let user = volume.attachment.clone().filter(|user| user.id == attachment && !user.repair && user.node != node);
+        let Some(user) = user.filter(|_| state.takes_volumes(node) && !volume.migrates_with(node)) else {
+            return Err(conflict("the volume or the node for its repair has changed meanwhile"));
+        };
+        state.hand_over(id, node, true);
+        state.update_volume(id, |volume| volume.suspended = Some(Box::new(user)));
+        Ok(())
+    }
+}
+
+/// Ends either. No change if a user has attached the volume meanwhile.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DetachRepair {
     pub volume: VolumeId,
@@ -57,13 +90,18 @@ impl Change for DetachRepair {
         let DetachRepair { volume: id, attachment } = *self;
         let volume = state.tables.volumes.get(&id);
         if volume.and_then(|v| v.attachment.as_ref()).is_some_and(|a| a.repair && a.id == attachment) {
-            state.drop_attachment(id);
+            state.end_repair(id);
         }
         Ok(())
     }
 }
 
 impl State {
+    /// Whether all meta servers know [`SuspendForRepair`].
+    pub fn suspends_users(&self) -> bool {
+        self.level() >= RELEASE_0_5
+    }
+
     /// The volumes that are attached for repair.
     pub fn repairs(&self) -> impl Iterator<Item = (VolumeId, &VolumeAttachment)> + '_ {
         let volumes = self.index.repairs.iter();

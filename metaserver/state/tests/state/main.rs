@@ -58,6 +58,7 @@ mod snapshots;
 mod state_file;
 mod storage;
 mod storage_types;
+mod suspension;
 mod temporary;
 mod trash;
 mod unknown_volumes;

@@ -215,6 +215,13 @@ fn change_command() -> impl Strategy<Value = Command> {
     )
 }
 
+fn suspension() -> impl Strategy<Value = Command> {
+    (1..4u64, 1..8u64, 1..4u32).prop_map(|(v, attachment, n)| {
+        let user = AttachmentId { volume: VolumeId(v), attachment };
+        levee_meta_state::SuspendForRepair { user, node: NodeId(n) }.into()
+    })
+}
+
 pub fn command() -> impl Strategy<Value = Command> {
     prop_oneof![
         2 => register_command(),
@@ -251,6 +258,7 @@ pub fn command() -> impl Strategy<Value = Command> {
         }),
         2 => (1..6u64, 1..6u32)
             .prop_map(|(v, n)| Command::AttachRepair(AttachRepair { volume: VolumeId(v), node: NodeId(n) })),
+        4 => suspension(),
         1 => (1..6u64, 0..40u64)
             .prop_map(|(v, attachment)| Command::DetachRepair(DetachRepair { volume: VolumeId(v), attachment })),
         1 => (0..2u64).prop_map(|rate| Command::SetBackgroundRate(SetBackgroundRate { rate: Some(rate) })),

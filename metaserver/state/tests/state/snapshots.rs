@@ -54,7 +54,7 @@ fn the_next_gateway_completes_what_the_last_one_did_not() {
     state.apply(&Detach { name: "v".into() }).unwrap();
     assert_eq!(state.chores().collect::<Vec<_>>(), [VolumeId(1)]);
     state.apply(&AttachRepair { volume: VolumeId(1), node: NodeId(2) }).unwrap();
-    assert_eq!(state.chores().count(), 0, "it is being looked after");
+    assert_eq!(state.chores().count(), 1, "they are not done yet");
     let opened = open(&mut state, "v", 102).unwrap();
     assert_eq!((opened.version, opened.versions.pending), (Version(3), Some(Version(2))));
     assert_eq!(opened.snapshots, [view(1, &[]), view(2, &[])]);

@@ -45,6 +45,7 @@ pub const REPAIR_MUTANTS: &[&str] = &[
     "a lost disk raises no doubt",
     "a store keeps bad blocks to itself",
     "an old report covers the replacements of a removed disk",
+    "a dead node keeps its volumes",
 ];
 
 /// Within which all must be well again. A node counts as flapping for two minutes.

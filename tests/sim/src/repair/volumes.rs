@@ -129,7 +129,11 @@ impl Scene {
     /// Writes to the first so many chunks, and leaves the volume attached.
     pub async fn write(&self, volume: &Volume, chunks: u64, count: u64) -> Option<User> {
         let (world, alive) = (&self.world, Vec::from_iter(self.world.alive()));
-        let user = self.attach(volume, *alive.get(world.below(alive.len().max(1) as u64) as usize)?).await?;
+        self.write_on(volume, *alive.get(world.below(alive.len().max(1) as u64) as usize)?, chunks, count).await
+    }
+
+    pub async fn write_on(&self, volume: &Volume, node: NodeId, chunks: u64, count: u64) -> Option<User> {
+        let (world, user) = (&self.world, self.attach(volume, node).await?);
         for _ in 0..count {
             let (at, stamp) = ((world.below(chunks) as u32, world.below(BLOCKS) as u32), volume.stamp.get() + 1);
             volume.stamp.set(stamp);

@@ -430,3 +430,53 @@ fn an_upgrade_spreads_the_scrubs_over_their_period() {
     }
     assert!(quarters.iter().all(|count| (3..20).contains(count)), "{quarters:?}");
 }
+
+impl Scene {
+    /// The node that repairs `v` in place of its user's, after one tick.
+    fn stand_in(&mut self, scheduler: &mut Scheduler, time: Duration) -> Option<NodeId> {
+        self.schedule(scheduler, time);
+        self.state.volume(V).filter(|volume| volume.suspended.is_some())?.attachment.as_ref().map(|it| it.node)
+    }
+}
+
+#[test]
+fn a_volume_on_a_dead_node_is_repaired_until_that_node_is_back() {
+    let (mut scene, scheduler) = (Scene::well(), &mut Scheduler::default());
+    register(&mut scene.state, 4, 4);
+    scene.beats.insert(4, beat(4));
+    scene.report().front_end.connected = true;
+    scene.pass(TICK);
+    let last = scene.beats.remove(&1).unwrap();
+    assert_eq!(scene.stand_in(scheduler, DOWN * 2), None, "it may be restarting");
+    scene.set_disk(1, DiskState::Dead);
+    assert!(scene.stand_in(scheduler, TICK).is_some());
+    assert!(scene.said().contains("volume v is offline: node n1"), "{}", scene.said());
+    let mut shown = scene.state.volume_named("v").unwrap();
+    scene.view().fill_volume(&mut shown);
+    assert!(shown.attachment.is_some_and(|it| it.node == NodeId(1) && it.report.unwrap().front_end.connected));
+
+    scene.beats.insert(1, last);
+    assert_eq!(scene.stand_in(scheduler, TICK), None);
+    assert!(scene.state.serves(NodeId(1), V));
+}
+
+#[test]
+fn a_node_that_others_reach_keeps_its_volumes() {
+    let mut scene = Scene::well();
+    scene.set_disk(1, DiskState::Dead);
+    scene.now += DOWN * 2;
+    [2, 3].into_iter().for_each(|node| _ = scene.observed.heartbeat(NodeId(node), beat(node), scene.now));
+    assert!(scene.view().is_down(NodeId(1)) && !scene.view().is_dead(NodeId(1)));
+}
+
+#[test]
+fn a_node_without_disks_is_dead_after_the_same_time_unless_most_nodes_are_down() {
+    let mut scene = Scene::well();
+    scene.apply(RegisterNode { disks: Vec::new(), ..registration(4, 4) }.into());
+    scene.pass(DOWN * 2);
+    assert!(!scene.view().is_dead(NodeId(4)));
+    scene.now += POLICY.after;
+    assert!(!scene.view().is_dead(NodeId(4)));
+    scene.pass(TICK);
+    assert!(scene.view().is_dead(NodeId(4)));
+}

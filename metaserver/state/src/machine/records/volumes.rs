@@ -28,7 +28,11 @@ pub struct Volume {
     /// The newest epoch that was opened; 0 before the first.
     pub epoch: Epoch,
     pub version: Version,
+    /// The attachment that may have a gateway.
     pub attachment: Option<VolumeAttachment>,
+    /// The user's attachment, while one for repair stands in for its dead node: see [`crate::volumes::unused`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub suspended: Option<Box<VolumeAttachment>>,
     /// See [`crate::volumes::migration`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub migration: Option<Box<Migration>>,
@@ -192,6 +196,7 @@ impl Volume {
             epoch: Epoch(0),
             version: Version::FIRST,
             attachment: None,
+            suspended: None,
             migration: None,
             last_migration: None,
             moved_by: None,
@@ -286,9 +291,19 @@ impl Volume {
         self.geometry.chunk_count(self.size)
     }
 
-    /// The attachment that somebody asked for.
+    /// The attachment that somebody asked for, even if it is suspended.
     pub fn user(&self) -> Option<&VolumeAttachment> {
-        self.attachment.as_ref().filter(|a| !a.repair)
+        self.attachment.as_ref().filter(|a| !a.repair).or(self.suspended.as_deref())
+    }
+
+    /// Whether a gateway has opened the present attachment.
+    pub fn is_open(&self) -> bool {
+        self.attachment.as_ref().is_some_and(|a| a.opened_by.is_some())
+    }
+
+    /// Whether the node takes part in a pending migration.
+    pub fn migrates_with(&self, node: NodeId) -> bool {
+        self.migration.as_ref().is_some_and(|pending| [pending.source.node, pending.target.node].contains(&node))
     }
 
     /// The command that owns the present attachment, if any.
