@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// What decides whether a policy fits: data and parity fragments, their class, and whether SSDs are needed too.
-type Placement = (u8, u8, Option<DiskClass>, bool);
+type Placement = (u8, u8, Option<DiskClass>, bool, u8, Option<DiskClass>);
 
 #[derive(Default)]
 pub struct Sweep {
@@ -82,8 +82,9 @@ impl Sweep {
 
     /// Returns whether the cluster can satisfy the policy, and counts the volume if it cannot.
     fn check_policy(&mut self, view: &View<'_>, volume: &Volume, policy: &ColdPolicy) -> bool {
-        let placement = (policy.code.data, policy.code.parity, policy.class.or(volume.class), policy.hot_bytes > 0);
-        let check = || view.state.check_cold(policy, volume.class).err().map(|problem| problem.detail);
+        let placement =
+            (policy.code.data, policy.code.parity, policy.class, policy.hot_bytes > 0, volume.copies, volume.class);
+        let check = || view.state.check_cold(policy, volume.copies, volume.class).err().map(|problem| problem.detail);
         let Some(reason) = self.refusals.entry(placement).or_insert_with(check) else { return true };
         if !volume.is_hidden() {
             self.survey.unsatisfied.add(&volume.name, reason);

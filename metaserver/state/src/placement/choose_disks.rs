@@ -5,8 +5,8 @@
 //! used: in the shards that the chunk would be in, and then on the whole disks. A node without a zone is one by itself.
 //! Disks whose bytes are above the warning level come after the others.
 
-use crate::machine::{Disk, FreeSpace, Node, SHARDS, SPREAD, State, shard_in};
-use crate::placement::spread::crowd;
+use crate::machine::{Disk, FreeSpace, Node, RELEASE_0_5, SHARDS, SPREAD, State, shard_in};
+use crate::placement::spread::{PackLimit, crowd};
 use levee_proto::api::{DiskClass, DiskState, FULL_WEIGHT};
 use levee_proto::wire::mix;
 use levee_proto::{ChunkId, DiskId, NodeId};
@@ -243,7 +243,25 @@ impl<'a> Room<'a> {
 
     /// A place for one more member of a chunk, on a live node; it is not taken yet.
     pub fn pick(&self, taken: &Taken) -> Option<(NodeId, DiskId)> {
-        let node = self.best(taken)?;
+        self.pick_among(taken, |_| true)
+    }
+
+    /// The same for a fragment that is new, or on `from`. The place exceeds the limit only if all do.
+    pub fn pick_fragment(
+        &self,
+        taken: &Taken,
+        limit: &PackLimit<'_>,
+        from: Option<NodeId>,
+    ) -> Option<(NodeId, DiskId)> {
+        let is_allowed = |node| limit.allows(from, node, &taken.nodes);
+        let best = self.pick(taken)?;
+        // Zones come first in the choice, so the best node may be in a rack that has its share.
+        let looks_further = self.state.level() >= RELEASE_0_5 && !is_allowed(best.0);
+        looks_further.then(|| self.pick_among(taken, is_allowed)).flatten().or(Some(best))
+    }
+
+    fn pick_among(&self, taken: &Taken, is_allowed: impl Fn(NodeId) -> bool) -> Option<(NodeId, DiskId)> {
+        let node = self.best(taken, is_allowed)?;
         Some((node, self.nodes.get(&node)?.emptiest(taken.chunk, |id, _| self.fits(id, taken))?))
     }
 
@@ -278,14 +296,14 @@ impl<'a> Room<'a> {
     }
 
     /// The live node that is the best place among those that have a disk for it.
-    fn best(&self, taken: &Taken) -> Option<NodeId> {
+    fn best(&self, taken: &Taken, is_allowed: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         let is_vacated = |id: &NodeId| taken.last_resort.contains(id);
         let fits = |id: &NodeId| !taken.nodes.contains(id) || is_vacated(id);
         // Earlier levels count a drained member as a neighbour, and so crowd the chunk once that has left.
         let looks_ahead = self.state.level() >= SPREAD;
         let has_disk = |at: &NodeRoom<'_>| at.disks.keys().any(|disk| self.fits(*disk, taken));
         let alive = |id: &NodeId| self.scope.alive.contains(id);
-        let fitting = self.nodes.iter().filter(|(id, at)| alive(id) && fits(id) && has_disk(at));
+        let fitting = self.nodes.iter().filter(|(id, at)| alive(id) && fits(id) && has_disk(at) && is_allowed(**id));
         let group = self.state.group_of(taken.nodes.iter());
         let rank = |(id, at): &(&NodeId, &NodeRoom<'_>)| {
             let others = taken.nodes.iter().filter(|other| other != id && !(looks_ahead && is_vacated(other)));

@@ -8,7 +8,7 @@
 //! copies of a chunk, groups are not heeded: copies count more.
 
 use crate::limits::{MAX_COPIES, MIN_GROUP};
-use crate::machine::{AUTO_REBALANCE, Change, OVERCOMMIT, State, invalid};
+use crate::machine::{AUTO_REBALANCE, Change, OVERCOMMIT, RELEASE_0_5, State, invalid};
 use levee_proto::NodeId;
 use levee_proto::api::{
     ChangePlacement, EventKind, MAX_CHUNK_OVERCOMMIT, MAX_RESERVE_PERCENT, PlacementPolicy, Problem,
@@ -116,15 +116,12 @@ impl State {
         let Some(width) = self.tables.placement.scatter_width else { return };
         let most = usize::from(width) + 1;
         let groups = self.groups();
-        let zone = self.tables.nodes.get(&id).and_then(|n| n.zone.clone());
-        let same_zone = |members: &[NodeId]| {
-            members
-                .iter()
-                .filter(|m| zone.is_some() && self.tables.nodes.get(m).is_some_and(|n| n.zone == zone))
-                .count()
+        let neighbors = |members: &[NodeId]| {
+            let (zone, rack) = self.crowd(id, members.iter());
+            (zone, if self.level() >= RELEASE_0_5 { rack } else { 0 })
         };
         let open = groups.iter().filter(|(_, members)| members.len() < most);
-        let smallest = open.min_by_key(|(group, members)| (members.len(), same_zone(members), **group));
+        let smallest = open.min_by_key(|(group, members)| (members.len(), neighbors(members), **group));
         let new = groups.keys().next_back().map_or(1, |last| last + 1);
         let group = smallest.map_or(new, |(group, _)| *group);
         let mut movers = vec![id];

@@ -19,6 +19,7 @@ use crate::machine::{
 };
 use crate::placement::choose_disks::{MAKE_ROOM, Room, Scope, Taken};
 use crate::placement::relocations::Left;
+use crate::placement::spread::PackLimit;
 use levee_proto::api::{
     ChangePack, ChangedPack, DiskClass, DiskState, EventKind, FEATURE_PACK_1, FragmentInfo, PackCode, PackInfo,
     PackStep, Problem, ReplicaPlace, Severity,
@@ -116,19 +117,27 @@ impl State {
         let (none, unlimited) = Default::default();
         let crowded = Scope { full: &none, space: Some(&unlimited), ..scope };
         let others = [crowded, Scope { class: None, ..crowded }].into_iter().filter(|_| found.pack.is_some());
-        let first = self.choose_for_pack(pack, code, scope);
-        let disks = others.fold(first, |disks, scope| disks.or_else(|_| self.choose_for_pack(pack, code, scope)));
+        let limit = self.pack_limit(code, volume.copies, volume.class);
+        let first = self.choose_for_pack(pack, &limit, scope);
+        let disks = others.fold(first, |disks, scope| disks.or_else(|_| self.choose_for_pack(pack, &limit, scope)));
         let fragments = (0..).zip(disks?).map(|(number, disk)| self.new_fragment(number, disk)).collect();
         let pack = PackInfo { id: pack, code, version: Version(0), data_blocks: 0, fragment_blocks: 0, fragments };
         self.tables.last.chunk = pack.successor().0;
         Ok(self.reserve(id, index, Some(chunk), pack))
     }
 
-    fn choose_for_pack(&self, pack: ChunkId, code: PackCode, scope: Scope<'_>) -> Result<Vec<(NodeId, DiskId)>, Error> {
+    fn choose_for_pack(
+        &self,
+        pack: ChunkId,
+        limit: &PackLimit<'_>,
+        scope: Scope<'_>,
+    ) -> Result<Vec<(NodeId, DiskId)>, Error> {
+        let code = limit.code;
         let (room, mut taken, mut chosen) = (Room::of(self, scope), taken_by(pack, &[]), Vec::new());
         for _ in 0..code.width() {
-            let (node, disk) = room.pick(&taken).ok_or_else(|| no_room(code, chosen.len(), scope.class))?;
-            self.check_zone(None, node, &taken.nodes, code)?;
+            let (node, disk) =
+                room.pick_fragment(&taken, limit, None).ok_or_else(|| no_room(code, chosen.len(), scope.class))?;
+            limit.check(None, node, &taken.nodes)?;
             taken.nodes.insert(node);
             chosen.push((node, disk));
         }
@@ -138,10 +147,10 @@ impl State {
     }
 
     /// Why the cluster could not place a pack even if all its nodes were up.
-    pub(crate) fn check_pack_fits(&self, code: PackCode, class: Option<DiskClass>) -> Result<(), Error> {
+    pub(crate) fn check_pack_fits(&self, limit: &PackLimit<'_>, class: Option<DiskClass>) -> Result<(), Error> {
         let (alive, full) = (self.node_ids().collect(), BTreeSet::new());
         let space = Some(&Default::default());
-        self.choose_for_pack(ChunkId(0), code, Scope { alive: &alive, full: &full, space, class, reserve: true })?;
+        self.choose_for_pack(ChunkId(0), limit, Scope { alive: &alive, full: &full, space, class, reserve: true })?;
         Ok(())
     }
 
@@ -172,13 +181,16 @@ impl State {
         let filling = scope.space.iter().flat_map(|space| &space.filling).filter(|_| is_optional);
         let full = scope.full.iter().chain(filling).copied().collect();
         let room = Room::of(self, Scope { full: &full, reserve: !is_optional, ..scope });
-        let mut place = planned.filter(|(node, disk)| room.takes(*node, *disk, &taken)).or_else(|| room.pick(&taken));
+        let Volume { copies, class, .. } = self.tables.volumes[&id];
+        let (limit, from) = (self.pack_limit(pack.code, copies, class), old.filter(|_| !is_lost).map(|old| old.node));
+        let pick = |room: &Room<'_>| room.pick_fragment(&taken, &limit, from);
+        let mut place = planned.filter(|(node, disk)| room.takes(*node, *disk, &taken)).or_else(|| pick(&room));
         if is_lost {
-            place = place.or_else(|| Room::of(self, Scope { class: None, ..scope }).pick(&taken));
+            place = place.or_else(|| pick(&Room::of(self, Scope { class: None, ..scope })));
         }
         let (node, disk) = place.ok_or_else(|| no_room(pack.code, taken.nodes.len(), scope.class))?;
         if !is_lost {
-            self.check_zone(old.map(|old| old.node), node, &taken.nodes, pack.code)?;
+            limit.check(from, node, &taken.nodes)?;
         }
         let fragments = vec![self.new_fragment(number, (node, disk))];
         Ok(self.reserve(id, index, None, PackInfo { fragments, ..pack }))

@@ -65,7 +65,7 @@ impl State {
             crowded.retain(|it| chunk.replicas.len() == usize::from(volume.copies) && alive.contains(&it.place.node));
             // The local copy moves last.
             crowded.sort_by_key(|it| volume.user().is_some_and(|user| user.node == it.place.node));
-            for Crowded { place, siblings, class } in crowded {
+            for Crowded { place, siblings, class, code } in crowded {
                 searches += 1;
                 let scope = Scope { alive, full, space, class, reserve: false };
                 let room = rooms.entry(class).or_insert_with(|| Room::of(self, scope));
@@ -75,7 +75,12 @@ impl State {
                     disks: siblings.iter().map(|it| it.disk).chain(busy_disks(&moves)).collect(),
                     chunk: chunk.places().find(|(_, it)| *it == place).map_or(chunk.id, |(owner, _)| owner),
                 };
-                let Some((node, to)) = room.pick(&taken) else { continue };
+                let found = match code.map(|code| self.pack_limit(code, volume.copies, volume.class)) {
+                    Some(limit) => (room.pick_fragment(&taken, &limit, Some(place.node)))
+                        .filter(|(node, _)| limit.allows(Some(place.node), *node, &taken.nodes)),
+                    None => room.pick(&taken),
+                };
+                let Some((node, to)) = found else { continue };
                 let one = PlannedMove { volume: id, index, replica: place.replica, from: place.disk, to, bytes: 0 };
                 if self.is_better(&siblings, &place, node) && may_begin(&one, moves.iter()) {
                     room.take_place(node, to, taken.chunk);

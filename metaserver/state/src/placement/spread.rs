@@ -1,27 +1,27 @@
 //! The rule for spreading the copies of a chunk, and the fragments of a pack.
 //!
 //! Each belongs on a node of its own, with the fewest of its siblings in its zone, and then in its rack. A chunk is
-//! *crowded* if one could have fewer neighbours on another node with a disk in service. No move makes that worse. With
-//! three zones or more, a new pack has at most its number of parity fragments in each.
+//! *crowded* if one could have fewer neighbours on another node with a disk in service. No move makes that worse.
+//!
+//! Where a volume's copies survive the loss of any zone or rack, so do its packs: each of these domains gets at most
+//! the number of parity fragments ([`PackLimit`]). With three named zones or more, that holds for every volume.
 
 use crate::error::Error;
 use crate::error::ErrorKind::Misplaced;
-use crate::machine::{Chunk, Node, SPREAD, State, Volume};
+use crate::machine::{Chunk, Node, RELEASE_0_5, SPREAD, State, Volume};
 use levee_probe::mutant;
-use levee_proto::NodeId;
-use levee_proto::api::{DiskClass, DiskState, PackCode, ReplicaPlace};
+use levee_proto::api::{DiskClass, DiskState, FailureDomain, Neighbors, PackCode, ReplicaPlace};
+use levee_proto::{DiskId, NodeId};
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// With fewer zones, the loss of one cannot be survived at a useful cost.
-const MIN_ZONES: usize = 3;
-
-/// How many of a chunk's copies are in a node's zone, and in its rack: fewer are better.
-pub(crate) type Crowd = (usize, usize);
+/// With fewer zones or racks, one of them has most of a chunk's copies, unless there are only two.
+const MIN_DOMAINS: usize = 3;
 
 impl State {
     /// How close a copy on this node would be to those on others.
-    pub(crate) fn crowd<'a>(&self, node: NodeId, others: impl Iterator<Item = &'a NodeId>) -> Crowd {
+    pub(crate) fn crowd<'a>(&self, node: NodeId, others: impl Iterator<Item = &'a NodeId>) -> Neighbors {
         let Some(node) = self.tables.nodes.get(&node) else { return (0, 0) };
         crowd(node, others.filter_map(|id| self.tables.nodes.get(id)))
     }
@@ -32,19 +32,8 @@ impl State {
     }
 }
 
-pub(super) fn crowd<'a>(node: &Node, others: impl Iterator<Item = &'a Node>) -> Crowd {
-    others.fold((0, 0), |(zone, rack), other| {
-        (zone + usize::from(shares_zone(node, other)), rack + usize::from(shares_rack(node, other)))
-    })
-}
-
-fn shares_zone(a: &Node, b: &Node) -> bool {
-    a.zone.is_some() && a.zone == b.zone
-}
-
-/// Racks of different zones may have the same name.
-fn shares_rack(a: &Node, b: &Node) -> bool {
-    a.rack.is_some() && a.rack == b.rack && a.zone == b.zone
+pub(super) fn crowd<'a>(node: &Node, others: impl Iterator<Item = &'a Node>) -> Neighbors {
+    node.location().neighbors(others.map(Node::location))
 }
 
 impl State {
@@ -67,26 +56,53 @@ impl State {
             && !self.is_worse(siblings, place, to)
     }
 
-    /// Whether a fragment may go to a node, beside those on `others`. `from`: where it is, unless it is new.
-    pub(crate) fn check_zone(
-        &self,
-        from: Option<NodeId>,
-        to: NodeId,
-        others: &BTreeSet<NodeId>,
-        code: PackCode,
-    ) -> Result<(), Error> {
-        let (is_old_rule, neighbours) = (self.level() < SPREAD, |node| self.crowd(node, others.iter()).0);
-        let storing = self.tables.nodes.values().filter(|node| is_old_rule || !node.disks.is_empty());
+    /// The limit for the packs of a volume with these copies and this class.
+    pub(crate) fn pack_limit(&self, code: PackCode, copies: u8, class: Option<DiskClass>) -> PackLimit<'_> {
+        let nodes = || self.tables.nodes.values();
+        let storing = nodes().filter(|node| self.level() < SPREAD || !node.disks.is_empty());
         let zones: BTreeSet<&str> = storing.filter_map(|node| node.zone.as_deref()).collect();
-        let is_no_worse = !is_old_rule && from.is_some_and(|from| neighbours(to) <= neighbours(from));
-        if zones.len() < MIN_ZONES || neighbours(to) < usize::from(code.parity) || is_no_worse {
-            return Ok(());
-        }
+        let fits = |id: &DiskId| self.disk(*id).is_some_and(|disk| class.is_none_or(|class| class == disk.class));
+        let holders = || nodes().filter(|node| node.disks.iter().any(fits)).map(Node::location);
+        let copies_survive = |domain: FailureDomain| {
+            self.level() >= RELEASE_0_5 && copies > 1 && domain.count(holders()) >= MIN_DOMAINS.min(copies.into())
+        };
+        let applies = |domain: &FailureDomain| {
+            (*domain == FailureDomain::Zone && zones.len() >= MIN_DOMAINS) || copies_survive(*domain)
+        };
+        PackLimit { state: self, code, domains: FailureDomain::ALL.into_iter().filter(applies).collect() }
+    }
+}
+
+/// Keeps a pack readable after the loss of any domain of these kinds.
+pub(crate) struct PackLimit<'a> {
+    state: &'a State,
+    pub code: PackCode,
+    domains: Vec<FailureDomain>,
+}
+
+impl PackLimit<'_> {
+    /// Whether a fragment may go to a node, beside those on `others`. `from`: where it is, unless it is new.
+    pub fn check(&self, from: Option<NodeId>, to: NodeId, others: &BTreeSet<NodeId>) -> Result<(), Error> {
+        let Some(domain) = self.exceeded(from, to, others) else { return Ok(()) };
+        let (name, code) = (domain.name(), self.code);
         Err(Misplaced.because(format!(
-            "a zone would hold more than {} of the {} fragments of {code}, and losing it would lose the pack",
+            "a {name} would hold more than {} of the {} fragments of {code}, and losing it would lose the pack",
             code.parity,
             code.width()
         )))
+    }
+
+    pub fn allows(&self, from: Option<NodeId>, to: NodeId, others: &BTreeSet<NodeId>) -> bool {
+        self.exceeded(from, to, others).is_none()
+    }
+
+    fn exceeded(&self, from: Option<NodeId>, to: NodeId, others: &BTreeSet<NodeId>) -> Option<FailureDomain> {
+        let location = |id| self.state.node(id).map(Node::location).unwrap_or_default();
+        self.domains.iter().copied().find(|domain| {
+            let beside = |node| others.iter().filter(|it| domain.is_shared(location(node), location(**it))).count();
+            let is_no_worse = self.state.level() >= SPREAD && from.is_some_and(|from| beside(to) <= beside(from));
+            beside(to) >= usize::from(self.code.parity) && !is_no_worse
+        })
     }
 }
 
@@ -108,6 +124,8 @@ pub(super) struct Crowded {
     /// They include `place`.
     pub siblings: Vec<ReplicaPlace>,
     pub class: Option<DiskClass>,
+    /// Of a fragment's pack.
+    pub code: Option<PackCode>,
 }
 
 impl<'a> Spread<'a> {
@@ -151,49 +169,55 @@ impl<'a> Spread<'a> {
     /// Sets that a repair or drain is about to change are left out.
     pub(super) fn crowded(&self, volume: &Volume, chunk: &Chunk) -> Vec<Crowded> {
         let mut found = Vec::new();
-        let mut examine = |siblings: &[ReplicaPlace], class: &dyn Fn(&ReplicaPlace) -> Option<DiskClass>| {
-            let crowded = siblings.iter().filter(|place| self.can_improve(siblings, place, class(place)));
-            let settled = crowded.filter(|_| siblings.iter().all(|place| self.stays(place)));
-            found.extend(settled.map(|place| Crowded {
-                place: *place,
-                siblings: siblings.to_vec(),
-                class: class(place),
-            }));
-        };
+        let mut examine =
+            |siblings: &[ReplicaPlace], code: Option<PackCode>, class: &dyn Fn(&ReplicaPlace) -> Option<DiskClass>| {
+                let limit = LazyCell::new(|| code.map(|code| self.state.pack_limit(code, volume.copies, volume.class)));
+                let is_allowed = |place: &ReplicaPlace, to| {
+                    let others = || siblings.iter().filter(|it| *it != place).map(|it| it.node).collect();
+                    limit.as_ref().is_none_or(|limit| limit.allows(Some(place.node), to, &others()))
+                };
+                let can_improve = |place: &&ReplicaPlace| {
+                    self.better_nodes(siblings, place, class(place)).any(|to| is_allowed(place, to))
+                };
+                let crowded = siblings.iter().filter(can_improve);
+                let settled = crowded.filter(|_| siblings.iter().all(|place| self.stays(place)));
+                found.extend(settled.map(|place| Crowded {
+                    place: *place,
+                    siblings: siblings.to_vec(),
+                    class: class(place),
+                    code,
+                }));
+            };
         if !mutant!("crowded copies go unnoticed") {
             // The newcomer of a move comes last, and is not complete yet.
-            examine(&chunk.replicas[..chunk.replicas.len().min(volume.copies.into())], &|_| volume.class);
+            examine(&chunk.replicas[..chunk.replicas.len().min(volume.copies.into())], None, &|_| volume.class);
         }
         if let Some(pack) = chunk.pack.as_ref().filter(|_| self.has_domains && !mutant!("crowded packs go unnoticed")) {
             let fragments: Vec<ReplicaPlace> = pack.fragments.iter().map(|fragment| fragment.place()).collect();
-            examine(&fragments, &|place| self.state.disk(place.disk).map(|disk| disk.class));
+            examine(&fragments, Some(pack.code), &|place| self.state.disk(place.disk).map(|disk| disk.class));
         }
         found
     }
 
-    /// Whether some node would be a better place for one of the siblings.
-    pub(super) fn can_improve(
+    /// Nodes that would be a better place for one of the siblings: one of each rack, whose free nodes are all alike.
+    pub(super) fn better_nodes(
         &self,
         siblings: &[ReplicaPlace],
         place: &ReplicaPlace,
         class: Option<DiskClass>,
-    ) -> bool {
+    ) -> impl Iterator<Item = NodeId> {
         let state = self.state;
-        let others = || siblings.iter().filter(|it| it.replica != place.replica).map(|it| &it.node);
+        let others = move || siblings.iter().filter(|it| it.replica != place.replica).map(|it| &it.node);
         let is_doubled = others().any(|node| *node == place.node);
         let now = if self.has_domains { state.crowd(place.node, others()) } else { (0, 0) };
-        if !is_doubled && now == (0, 0) {
-            return false;
-        }
-        // One look at each zone and rack is enough, since its free nodes are equally good.
-        let may_be_better = |zone: &&Zone<'_>| {
+        let zones = (is_doubled || now != (0, 0)).then(|| self.zones_of(class)).into_iter().flatten();
+        let may_be_better = move |zone: &&Zone<'_>| {
             is_doubled || zone.values().flatten().next().is_some_and(|node| (state.crowd(*node, others()).0, 0) < now)
         };
-        let mut racks = self.zones_of(class).filter(may_be_better).flatten();
-        racks.any(|((_, group), nodes)| {
-            let free = nodes.iter().find(|node| siblings.iter().all(|it| it.node != **node));
-            state.group_of(others().min().into_iter()).is_none_or(|own| *group == Some(own))
-                && free.is_some_and(|node| state.is_better(siblings, place, *node))
+        zones.filter(may_be_better).flatten().filter_map(move |((_, group), nodes)| {
+            let is_in_group = state.group_of(others().min().into_iter()).is_none_or(|own| *group == Some(own));
+            let free = nodes.iter().copied().find(|node| siblings.iter().all(|it| it.node != *node));
+            free.filter(|node| is_in_group && state.is_better(siblings, place, *node))
         })
     }
 

@@ -248,7 +248,8 @@ impl Planner<'_> {
         self.searches += 1;
         let taken = taken_beside(pack, number);
         let from = pack.fragment(number).map(|old| old.node);
-        match self.room.pick(&taken).map(|(node, _)| self.state.check_zone(from, node, &taken.nodes, pack.code)) {
+        let limit = self.state.pack_limit(pack.code, self.volume.copies, self.volume.class);
+        match self.room.pick_fragment(&taken, &limit, from).map(|(node, _)| limit.check(from, node, &taken.nodes)) {
             Some(Ok(())) => self.pass.can_progress = true,
             Some(Err(_)) => _ = self.pass.obstacle.get_or_insert(Obstacle::Spread),
             None => self.pass.obstacle = Some(Obstacle::NoRoom),

@@ -5,7 +5,7 @@
 
 use crate::machine::{Change, Chunk, Disk, Frozen, Index, Node, State, Volume, no_space};
 use crate::placement::balance_plan::Weights;
-use levee_proto::api::{DiskClass, DiskState, Problem};
+use levee_proto::api::{DiskClass, DiskState, FailureDomain, Problem};
 use levee_proto::units::show_size;
 use levee_proto::{BLOCK_SIZE, CHUNK_SIZE, DiskId, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -117,15 +117,15 @@ impl State {
     fn check_domains(&self, volume: &Volume) -> Result<(), Problem> {
         let Some(class) = volume.class else { return Ok(()) };
         let targets: BTreeSet<NodeId> = self.target_disks(volume.class).map(|(_, disk)| disk.node).collect();
-        let domains: [(&str, Domain); 2] = [("zones", zone), ("racks", rack)];
-        for (word, domain) in domains {
+        for domain in FailureDomain::ALL {
             let available = self.count_domains(targets.iter().copied(), domain);
             let spans = |chunk: &Chunk| self.count_domains(chunk.replicas.iter().map(|place| place.node), domain);
             let needed = volume.chunks.values().map(spans).max().unwrap_or(0).min(volume.copies.into());
             if needed > available {
+                let word = domain.name();
                 return Err(no_space(format!(
-                    "the copies of volume '{}' span {needed} {word}, and the {} disks only {available}: add such \
-                     disks in other {word}",
+                    "the copies of volume '{}' span {needed} {word}s, and the {} disks only {available}: add such \
+                     disks in other {word}s",
                     volume.name,
                     class.name()
                 )));
@@ -134,19 +134,7 @@ impl State {
         Ok(())
     }
 
-    /// A node that is in no domain is one by itself.
-    fn count_domains(&self, nodes: impl Iterator<Item = NodeId>, domain: Domain) -> usize {
-        nodes.map(|id| self.node(id).and_then(domain).ok_or(id)).collect::<BTreeSet<_>>().len()
+    fn count_domains(&self, nodes: impl Iterator<Item = NodeId>, domain: FailureDomain) -> usize {
+        domain.count(nodes.collect::<BTreeSet<_>>().into_iter().filter_map(|id| self.node(id)).map(Node::location))
     }
-}
-
-/// The zone and rack that identify a node's failure domain.
-type Domain = fn(&Node) -> Option<(Option<&str>, Option<&str>)>;
-
-fn zone(node: &Node) -> Option<(Option<&str>, Option<&str>)> {
-    Some((Some(node.zone.as_deref()?), None))
-}
-
-fn rack(node: &Node) -> Option<(Option<&str>, Option<&str>)> {
-    Some((node.zone.as_deref(), Some(node.rack.as_deref()?)))
 }

@@ -77,7 +77,7 @@ impl State {
             let is_affected = |pack: &&PackInfo| pack.fragments.iter().any(|fragment| leaving.contains(&fragment.disk));
             for pack in volume.chunks.values().filter_map(|chunk| chunk.pack.as_deref()).filter(is_affected) {
                 let room = rooms.entry(class).or_insert_with(|| Room::of(self, Scope { class, ..scope }));
-                self.place_fragments(pack, leaving, room, &mut count);
+                self.place_fragments(volume, pack, leaving, room, &mut count);
             }
         }
         count
@@ -130,18 +130,26 @@ impl State {
             *gain = gain.saturating_add(self.mean_copy(replica.disk, around));
         }
         count.unwritable += u64::from(places.len() < usize::from(self.fewest_members(volume)));
-        count.crowded += u64::from(places.iter().any(|place| spread.can_improve(&places, place, volume.class)));
+        count.crowded +=
+            u64::from(places.iter().any(|place| spread.better_nodes(&places, place, volume.class).next().is_some()));
     }
 
-    fn place_fragments(&self, pack: &PackInfo, leaving: &BTreeSet<DiskId>, room: &mut Room<'_>, count: &mut Count) {
+    fn place_fragments(
+        &self,
+        volume: &Volume,
+        pack: &PackInfo,
+        leaving: &BTreeSet<DiskId>,
+        room: &mut Room<'_>,
+        count: &mut Count,
+    ) {
         let (gone, stay): (Vec<_>, Vec<_>) = pack.fragments.iter().partition(|one| leaving.contains(&one.disk));
         let mut taken = taken_by(pack.id, &stay);
         taken.disks.extend(gone.iter().map(|fragment| fragment.disk));
+        let limit = self.pack_limit(pack.code, volume.copies, volume.class);
         for old in gone {
             count.copies += 1;
-            let is_allowed =
-                |(node, _): &(_, _)| self.check_zone(Some(old.node), *node, &taken.nodes, pack.code).is_ok();
-            let Some((node, disk)) = room.pick(&taken).filter(is_allowed) else {
+            let is_allowed = |(node, _): &(_, _)| limit.allows(Some(old.node), *node, &taken.nodes);
+            let Some((node, disk)) = room.pick_fragment(&taken, &limit, Some(old.node)).filter(is_allowed) else {
                 count.homeless += 1;
                 continue;
             };

@@ -27,7 +27,7 @@ impl Change for OnVolume<SetColdPolicy> {
             if let Some(name) = volume.volume_type() {
                 check_cold_against_type(&self.name, Some(*policy), &state.volume_type(name)?)?;
             }
-            state.check_cold(policy, volume.class)?;
+            state.check_cold(policy, volume.copies, volume.class)?;
         }
         if volume.own_cold_policy() == policy {
             return state.volume_info(id);
@@ -62,10 +62,10 @@ impl Change for SetTypeCold {
             return Ok(());
         }
         let typed = || state.tables.volumes.iter().filter(|(_, volume)| volume.volume_type() == Some(name));
-        let classes: BTreeSet<_> =
-            typed().map(|(_, volume)| volume.class).chain([known.storage.class_or(None)]).collect();
-        for (policy, class) in self.policy.iter().flat_map(|policy| classes.iter().map(move |class| (policy, *class))) {
-            state.check_cold(policy, class)?;
+        let new = (known.storage.class_or(None), known.storage.copies.unwrap_or(3));
+        let kinds: BTreeSet<_> = typed().map(|(_, volume)| (volume.class, volume.copies)).chain([new]).collect();
+        for (class, copies) in kinds {
+            self.policy.iter().try_for_each(|policy| state.check_cold(policy, copies, class))?;
         }
         let typed: Vec<VolumeId> = typed().map(|(id, _)| *id).collect();
         state.tables.qos.cold.remove(name);
@@ -158,8 +158,8 @@ pub(crate) fn check_cold_against_type(name: &str, own: Option<ColdPolicy>, of: &
 }
 
 impl State {
-    /// Refuses a policy that the cluster cannot satisfy, for a volume of this class.
-    pub fn check_cold(&self, policy: &ColdPolicy, class: Option<DiskClass>) -> Result<(), Problem> {
+    /// Refuses a policy that the cluster cannot satisfy, for a volume with these copies and this class.
+    pub fn check_cold(&self, policy: &ColdPolicy, copies: u8, class: Option<DiskClass>) -> Result<(), Problem> {
         // A recovery finds packs by the positions that disks of format 2 record.
         if let Some(feature) = [FEATURE_PACK_1, FEATURE_DISK_2].into_iter().find(|f| !self.features().contains(*f)) {
             let has_it = |software: &levee_proto::api::Software| software.features.contains(feature);
@@ -175,29 +175,31 @@ impl State {
         }
         let hot = (policy.hot_bytes > 0).then_some(Some(DiskClass::Ssd));
         let mut classes = [policy.class.or(class)].into_iter().chain(hot);
-        classes.try_for_each(|class| self.check_pack_fits(policy.code, class)).map_err(|why| conflict(why.to_string()))
+        let limit = self.pack_limit(policy.code, copies, class);
+        classes.try_for_each(|class| self.check_pack_fits(&limit, class)).map_err(|why| conflict(why.to_string()))
     }
 
     /// Refuses a new class of the volume that its packs, or those of its policy, could not follow.
     pub(crate) fn check_cold_class(&self, volume: &Volume, wanted: StorageSettings) -> Result<(), Problem> {
-        let class = wanted.class_or(volume.class);
+        let (class, copies) = (wanted.class_or(volume.class), wanted.copies.unwrap_or(volume.copies));
         let policy = self.cold_policy(volume);
         if class == volume.class || policy.is_some_and(|policy| policy.class.is_some()) {
             return Ok(());
         }
         if let Some(policy) = policy {
-            return self.check_cold(&policy, class);
+            return self.check_cold(&policy, copies, class);
         }
         let codes = volume.chunks.values().filter_map(|chunk| Some(chunk.pack.as_ref()?.code));
         let widest = codes.max_by_key(|code| code.width()).filter(|_| class.is_some());
-        widest.map_or(Ok(()), |code| self.check_pack_fits(code, class)).map_err(|why| conflict(why.to_string()))
+        let check = |code| self.check_pack_fits(&self.pack_limit(code, copies, class), class);
+        widest.map_or(Ok(()), check).map_err(|why| conflict(why.to_string()))
     }
 
     /// Refuses a new volume whose class the policy of its type has not been checked with, if the packs would not fit.
     pub(crate) fn check_cold_of_new(&self, volume: &Volume) -> Result<(), Problem> {
         let is_checked = self.tables.qos.storage_of(volume.volume_type()).class_or(None) == volume.class;
         let policy = self.cold_policy(volume).filter(|policy| policy.class.is_none() && !is_checked);
-        policy.map_or(Ok(()), |policy| self.check_cold(&policy, volume.class))
+        policy.map_or(Ok(()), |policy| self.check_cold(&policy, volume.copies, volume.class))
     }
 
     /// The gateway follows the new policy. A detached volume needs another pass.

@@ -33,7 +33,8 @@ impl Change for VolumeType {
     }
 
     fn apply(&self, state: &mut State) -> Result<(), Problem> {
-        self.cold.iter().try_for_each(|policy| state.check_cold(policy, self.storage.class_or(None)))?;
+        let (copies, class) = (self.storage.copies.unwrap_or(3), self.storage.class_or(None));
+        self.cold.iter().try_for_each(|policy| state.check_cold(policy, copies, class))?;
         let (name, types) = (&self.name, &mut state.tables.qos.types);
         if types.contains_key(name) {
             return Err(exists(format!(
@@ -143,7 +144,7 @@ impl Change for OnVolume<RetypeVolume> {
         if after == before {
             state.check_cold_class(volume, storage)?;
         } else if let Some(policy) = after {
-            state.check_cold(&policy, storage.class_or(volume.class))?;
+            state.check_cold(&policy, storage.copies.unwrap_or(volume.copies), storage.class_or(volume.class))?;
         }
         state.choose_qos(&self.name, &format!("has type {name} now"), |choice| choice.volume_type = Some(name))?;
         state.set_storage(id, storage, None);

@@ -84,6 +84,50 @@ fn a_policy_needs_enough_nodes_in_service_and_zones() {
     set_policy(&mut state, "v", Some(NARROW)).unwrap();
 }
 
+/// A volume with so many copies, on nodes with these zones and racks, such as "a1". A space stands for none.
+fn with_volume_in(places: &[&str], copies: u8) -> State {
+    let mut state = cluster_in(&vec![None; places.len()]);
+    for (number, place) in (1..).zip(places) {
+        let [zone, rack] = [&place[..1], &place[1..]].map(|name| (name != " ").then(|| name.to_string()));
+        let node = node_named(&format!("n{number}"), 100 + number, &[(1000 + number, 100)]);
+        register(&mut state, &RegisterNode { zone, rack, software: Some(Software::current()), ..node }).unwrap();
+    }
+    create(&mut state, "v", 1 << 30, copies).unwrap();
+    state
+}
+
+#[test]
+fn a_policy_must_survive_the_loss_of_any_domain_that_the_copies_survive() {
+    for (places, copies, lost) in [
+        (&[" 1", " 2", " 2", " 3", " 3", " 3", " 3"][..], 3, Some("rack")),
+        (&["a1", "a2", "a2", "a3", "a3", "a3"], 3, Some("rack")),
+        (&[" 1", " 1", " 1", " 1", "  ", "  "], 3, Some("rack")),
+        (&["a ", "a ", "a ", "a ", "  ", "  "], 3, Some("zone")),
+        (&[" 1", " 1", " 1", " 2", " 2", " 2"], 2, Some("rack")),
+        (&["a ", "a ", "a ", "b ", "b ", "b "], 2, Some("zone")),
+        (&[" 1", " 1", " 1", " 2", " 2", " 2"], 3, None),
+        (&[" 1", " 2", " 2", " 3", " 3", " 3"], 1, None),
+        (&["a1", "a1", "b1", "b1", "c1", "c1"], 3, None),
+    ] {
+        let refusal = set_policy(&mut with_volume_in(places, copies), "v", Some(POLICY)).err();
+        let domain = refusal.as_ref().and_then(|problem| problem.detail.split(' ').nth(1));
+        assert_eq!(domain, lost, "{places:?} with {copies} copies: {refusal:?}");
+    }
+}
+
+#[test]
+fn zones_are_uneven_where_a_rack_would_get_too_many_fragments() {
+    let mut state = with_volume_in(&["a1", "a1", "a1", "a1", "b1", "b1", "b2", "b2"], 3);
+    set_policy(&mut state, "v", Some(POLICY)).unwrap();
+    let epoch = reopen(&mut state, "v");
+    allocate(&mut state, "v", epoch, &[0]).unwrap();
+    let pack = begin(&mut state, "v", 0);
+    assert_eq!(pack.fragments.iter().filter(|one| one.node <= NodeId(4)).count(), 2);
+    commit(&mut state, "v", 0, &pack);
+    let volume = volume(&state, "v");
+    assert!(!levee_meta_state::Spread::of(&state).is_crowded(volume, &volume.chunks[&0]), "no move is allowed");
+}
+
 #[test]
 fn a_policy_needs_enough_disks_of_its_class() {
     let mut state = two_classes();
@@ -121,7 +165,7 @@ fn a_daemon_of_an_earlier_release_prevents_policies_and_packs() {
 #[test]
 fn a_request_that_precedes_the_features_succeeds_when_it_is_retried_with_its_key() {
     let mut state = cluster(&[]);
-    assert_eq!(kind(state.check_cold(&POLICY, None)), ProblemKind::Conflict);
+    assert_eq!(kind(state.check_cold(&POLICY, 3, None)), ProblemKind::Conflict);
     (1..=6).for_each(|number| join(&mut state, number, None, &[DiskClass::Ssd]));
     let mut state = with_plain_volume(state);
     let command = OnVolume { name: "v".into(), request: SetColdPolicy { policy: Some(POLICY) } };

@@ -183,6 +183,15 @@ fn a_node_shares_chunks_with_no_more_others_than_it_is_to() {
     assert!(mixed > chunks.len() / 2, "groups are spread over zones");
 }
 
+#[test]
+fn a_new_node_joins_the_group_that_lacks_its_rack() {
+    let mut state = build(&["1", "1", "2", "2", "3", "4"].map(|rack| host("a", rack)));
+    set(&mut state, ChangePlacement { scatter_width: Some(4), ..Default::default() });
+    join(&mut state, 7, &host("a", "3"));
+    let group = |node| state.node(NodeId(node)).unwrap().group;
+    assert_eq!((group(5), group(6), group(7)), (Some(1), Some(2), Some(2)));
+}
+
 fn partners(chunks: &[ChunkInfo]) -> BTreeMap<NodeId, BTreeSet<NodeId>> {
     let mut partners: BTreeMap<NodeId, BTreeSet<NodeId>> = BTreeMap::new();
     for chunk in chunks {

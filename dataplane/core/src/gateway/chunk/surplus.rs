@@ -7,7 +7,7 @@ use super::leaving::Leaving;
 use super::member::Member;
 use super::slots::{Slot, Slots};
 use super::state::State;
-use levee_proto::api::NodeDomains;
+use levee_proto::api::{Neighbors, NodeDomains};
 use levee_proto::{DiskId, NodeId};
 use std::collections::BTreeMap;
 
@@ -23,12 +23,10 @@ impl<'a> Topology<'a> {
     }
 
     /// The number of members on other nodes of this node's zone, and of its rack.
-    fn neighbors(&self, state: &State, node: NodeId) -> (usize, usize) {
+    fn neighbors(&self, state: &State, node: NodeId) -> Neighbors {
         let Some(own) = self.domains.get(&node) else { return (0, 0) };
-        let members = || state.present().filter_map(|(_, m)| self.domains.get(&m.place.node));
-        let near = || members().filter(|other| other.node != node && other.zone == own.zone);
-        let in_rack = near().filter(|other| own.rack.is_some() && other.rack == own.rack).count();
-        (if own.zone.is_some() { near().count() } else { 0 }, in_rack)
+        let members = state.present().filter_map(|(_, m)| self.domains.get(&m.place.node));
+        own.location().neighbors(members.filter(|other| other.node != node).map(|other| other.location()))
     }
 }
 

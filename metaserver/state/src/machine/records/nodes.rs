@@ -1,6 +1,6 @@
 //! Storage daemons and their disks.
 
-use levee_proto::api::{DiskClass, DiskState, FULL_WEIGHT, ReplicaRef, Software};
+use levee_proto::api::{DiskClass, DiskState, FULL_WEIGHT, Location, ReplicaRef, Software};
 use levee_proto::{CHUNK_SIZE, ChunkId, DiskId, NodeId, ReplicaId, VolumeId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -148,5 +148,11 @@ impl Disk {
     pub(crate) fn deletes_chunk(&self, id: DiskId, chunk: ChunkId) -> bool {
         let replica = |n| ReplicaRef { disk: id, chunk, replica: ReplicaId(n) };
         self.deletes.range(replica(0)..=replica(u64::MAX)).next().is_some()
+    }
+}
+
+impl Node {
+    pub fn location(&self) -> Location<'_> {
+        Location { zone: self.zone.as_deref(), rack: self.rack.as_deref() }
     }
 }
