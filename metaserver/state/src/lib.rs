@@ -79,6 +79,7 @@ pub use placement::relocations::ExpireRelocations;
 pub use placement::respread::Respread;
 pub use placement::salvage::{EndSalvage, Salvage};
 pub use placement::spread::Spread;
+pub use placement::spread_room::{NodeSpace, spread_room};
 pub use placement::storage_changes::{Obstacle, StoragePass, StorageStatus, Targets};
 pub use placement::what_if::Surroundings;
 pub use projects::manage::{DeleteProject, SetQuotas};

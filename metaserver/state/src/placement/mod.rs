@@ -25,6 +25,7 @@ pub mod salvage;
 mod salvage_plan;
 mod shard_bytes;
 pub mod spread;
+pub mod spread_room;
 pub mod storage_changes;
 mod storage_forecast;
 pub mod what_if;

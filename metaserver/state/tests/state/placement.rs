@@ -1,7 +1,7 @@
 //! Where copies go: zones, racks, classes, weights, groups, reserves.
 
 use crate::common::*;
-use levee_meta_state::{Command, Found, Placing, SetDisk, SetDiskWeight, State};
+use levee_meta_state::{Command, Found, NodeSpace, Placing, SetDisk, SetDiskWeight, Spread, State, spread_room};
 use levee_proto::api::*;
 use levee_proto::*;
 use std::collections::{BTreeMap, BTreeSet};
@@ -181,6 +181,39 @@ fn a_node_shares_chunks_with_no_more_others_than_it_is_to() {
     };
     let mixed = chunks.iter().filter(|chunk| spread(chunk).len() >= 2).count();
     assert!(mixed > chunks.len() / 2, "groups are spread over zones");
+}
+
+#[test]
+fn the_estimate_of_room_is_what_placement_fills_before_it_gives_up_the_spread() {
+    const CHUNKS: u64 = 120;
+    for places in [
+        &[" 1", " 1", " 2", " 2", " 3"][..],
+        &[" 1", " 1", " 1", " 2", " 3", " 4"],
+        &[" 1", " 2", " 2", " 2", " 2"],
+        &["a ", "a ", "a ", "b ", "b ", "b "],
+        &["a1", "a1", "a1", "b1", "b2", "b2"],
+        &["a1", "a2", "b1", "b1", "c1", "c2", "c2"],
+        &["a ", "a ", "a ", "a ", "  ", " 1", " 1"],
+        &["  "; 4],
+    ] {
+        let name = |name: &'static str| (name != " ").then_some(name);
+        let host =
+            |it: &&'static str| Host { zone: name(&it[..1]), rack: name(&it[1..]), chunks: CHUNKS, ..host("", "") };
+        let hosts: Vec<Host> = places.iter().map(host).collect();
+        let space = |it: &Host| NodeSpace { location: Location { zone: it.zone, rack: it.rack }, free: CHUNKS };
+        let estimate = spread_room(&hosts.iter().map(space).collect::<Vec<_>>(), 3);
+
+        let mut state = build(&hosts);
+        set(&mut state, ChangePlacement { reserve_percent: Some(0), local_copy: Some(false), ..Default::default() });
+        let epoch = create_open(&mut state, "v", 1 << 44, 3).epoch;
+        let is_spread = |index: &u32| {
+            let is_placed = allocate(&mut state, "v", epoch, &[*index]).is_ok();
+            let volume = state.volume(VolumeId(1)).unwrap();
+            is_placed && !Spread::of(&state).is_crowded(volume, &volume.chunks[index])
+        };
+        let placed = (0..).take_while(is_spread).count() as u64;
+        assert!((estimate * 95 / 100..=estimate).contains(&placed), "{places:?}: {placed} of {estimate} chunks");
+    }
 }
 
 #[test]
