@@ -86,6 +86,11 @@ impl Links {
         }
     }
 
+    /// The node's name, or its number if the cluster has forgotten it.
+    pub fn node_name(&self, node: NodeId) -> String {
+        self.0.peers.borrow().get(&node).map_or_else(|| node.to_string(), |peer| peer.name.clone())
+    }
+
     /// Nodes that this one keeps an eye on, of those that store data.
     fn watched(&self) -> Vec<NodeId> {
         let peers = self.0.peers.borrow();
@@ -143,7 +148,7 @@ impl Links {
 
 /// The links of one core as one volume's gateway uses them.
 pub struct VolumeLinks {
-    links: Links,
+    pub links: Links,
     volume: Attached,
     epoch: Epoch,
     /// What the volume is restored from.

@@ -7,7 +7,7 @@ mod qos;
 
 pub use endpoint::{Endpoint, ServeOptions};
 
-use crate::links::VolumeLinks;
+use crate::links::{Links, VolumeLinks};
 use crate::ports::GlommioRuntime;
 use crate::stats::{IoSnapshot, IoStats};
 use levee_buffer::Bytes;
@@ -56,6 +56,7 @@ struct Inner {
     has_moved: bool,
     id: VolumeId,
     gateway: Gateway<GlommioRuntime, VolumeLinks>,
+    links: Links,
     opened: OpenedVolume,
     endpoint: Endpoint,
     stats: Rc<IoStats>,
@@ -121,6 +122,7 @@ impl Volume {
         // Nobody uses one without a socket: it is open for its copies' sake.
         let gateway_options = Options { scrub_at_once: options.socket.is_none(), ..Options::default() };
         let chunks = std::mem::take(&mut opened.chunks);
+        let core_links = links.links.clone();
         let gateway = Gateway::open(rt, links, node, OpenedVolume { chunks, ..opened.clone() }, gateway_options);
         endpoint.device.open(&gateway, &opened, Claimed { attachment: want.attachment, borrowed: want.borrowed });
         let volume = Volume(Rc::new(Inner {
@@ -128,6 +130,7 @@ impl Volume {
             qos: RefCell::new(Qos::new(opened.id, &opened.versions)),
             has_moved: (1..want.attachment).contains(&want.tenure.id) || opened.seizures.is_some(),
             gateway,
+            links: core_links,
             opened,
             stats: endpoint.device.stats.clone(),
             endpoint,
@@ -252,7 +255,7 @@ impl Volume {
             State::Failed(why) => (ServeState::Failed, Some(why.clone())),
         };
         if state == ServeState::Serving {
-            detail = what_waits(&gateway);
+            detail = what_waits(&gateway, &self.0.links);
         }
         let stall = self.stall(&gateway);
         let counts = Counts {
@@ -314,10 +317,11 @@ impl Volume {
     /// Requests that have waited for long, and what for.
     fn stall(&self, gateway: &GatewayReport) -> Option<StallReport> {
         let (requests, oldest) = self.0.stats.waiting(Duration::from_millis(STALLED_MS))?;
-        let why = what_waits(gateway).unwrap_or_else(|| match self.0.endpoint.device.writers.is_waiting() {
-            true => "the first write of its guest waits for the meta servers".into(),
-            false => "its copies have not answered".into(),
-        });
+        let why =
+            what_waits(gateway, &self.0.links).unwrap_or_else(|| match self.0.endpoint.device.writers.is_waiting() {
+                true => "the first write of its guest waits for the meta servers".into(),
+                false => "its copies have not answered".into(),
+            });
         Some(StallReport { requests: requests as u32, oldest_ms: oldest.as_millis() as u64, why })
     }
 
@@ -380,10 +384,10 @@ fn front_end(front_end: FrontEnd) -> FrontEndReport {
 }
 
 /// What a volume that is served waits for: human-readable.
-fn what_waits(gateway: &GatewayReport) -> Option<String> {
+fn what_waits(gateway: &GatewayReport, links: &Links) -> Option<String> {
     let chunks = gateway.health.waiting_chunks();
     let copies = (chunks > 0).then(|| {
-        let nodes = unreached(gateway);
+        let nodes = unreached(gateway, links);
         format!("{chunks} chunks wait for copies that cannot be reached{nodes}")
     });
     let space = gateway.full.then(|| "writes wait because disks are full".to_string());
@@ -393,11 +397,11 @@ fn what_waits(gateway: &GatewayReport) -> Option<String> {
 }
 
 /// Where the copies are that are missing, as far as chunks are named.
-fn unreached(gateway: &GatewayReport) -> String {
+fn unreached(gateway: &GatewayReport, links: &Links) -> String {
     let behind =
         gateway.degraded.iter().filter(|chunk| !chunk.served || chunk.current < chunk.wanted).flat_map(|c| &c.behind);
     let nodes: BTreeSet<NodeId> =
         behind.filter(|it| it.doing != MemberReport::AWAITS_QUORUM).map(|it| it.node).collect();
-    let names: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
-    if names.is_empty() { String::new() } else { format!(", on nodes {}", names.join(", ")) }
+    let names: Vec<String> = nodes.into_iter().map(|node| links.node_name(node)).collect();
+    if names.is_empty() { String::new() } else { format!(", on {}", names.join(", ")) }
 }

@@ -208,17 +208,18 @@ async fn check_incarnation(call: &Call, node: NodeId, speaker: Uuid) -> Result<(
         return Ok(());
     }
     call.barrier.pass().await?;
+    let name = call.replicated.read(|state| state.node_name(node));
     match registered() {
         None => Err(no_node(node)),
         Some(incarnation) if incarnation == speaker => Ok(()),
         // Daemons of every release register again after this kind.
         Some(_) if call.replicated.read(|state| state.may_have_lost_process(node, speaker)) => Err(Error::new(
             ProblemKind::NotFound,
-            format!("the recovered meta servers do not know this process of node {node}: register it again"),
+            format!("the recovered meta servers do not know this process of node '{name}': register it again"),
         )),
         Some(_) => Err(Error::new(
             ProblemKind::Fenced,
-            format!("another daemon has registered as node {node} since: this one must stop"),
+            format!("another daemon has registered as node '{name}' since: this one must stop"),
         )),
     }
 }

@@ -31,7 +31,8 @@ async fn propose(app: Arc<App>, command: Reassign) {
     if let Ok(volume) = app.proposer.propose(&Origin::default(), command).await
         && command.why == Reassignment::Failover
     {
-        tracing::warn!("volume '{}' fails over to node {}", volume.name, command.to);
+        let node = app.replicated.read(|state| state.node_name(command.to));
+        tracing::warn!("volume '{}' fails over to node '{node}'", volume.name);
         app.failovers.fetch_add(1, Ordering::Relaxed);
     }
 }

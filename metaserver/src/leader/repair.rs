@@ -110,16 +110,19 @@ async fn propose(app: &Arc<App>, commands: Vec<Command>) {
 }
 
 fn tell(app: &App, command: &Command) {
-    let name = |id| app.replicated.read(|state| state.volume(id).map(|v| v.name.clone())).unwrap_or_default();
+    let name = |id| app.replicated.read(|state| state.public_name(id).to_string());
+    let node_name = |id| app.replicated.read(|state| state.node_name(id));
     match command {
         Command::SetDisk(SetDisk { disk, state: to, reason, .. }) => {
             tracing::warn!("disk {disk} is now {to:?}: {}", reason.as_deref().unwrap_or("it is reachable again"));
         }
         Command::AttachRepair(AttachRepair { volume, node }) => {
-            tracing::info!("volume '{}', which is detached, is opened on node {node} for repair", name(*volume));
+            let (name, node) = (name(*volume), node_name(*node));
+            tracing::info!("volume '{name}', which is detached, is opened on node '{node}' for repair");
         }
         Command::SuspendForRepair(SuspendForRepair { user, node }) => {
-            tracing::info!("volume '{}', whose node is dead, is opened on node {node} for repair", name(user.volume));
+            let (name, node) = (name(user.volume), node_name(*node));
+            tracing::info!("volume '{name}', whose node is dead, is opened on node '{node}' for repair");
         }
         Command::DetachRepair(DetachRepair { volume, .. }) => {
             tracing::info!("the repair of volume '{}' ends", name(*volume))

@@ -87,7 +87,7 @@ def test_advice_dead_source(start):
     admin.levee(f"disk fail {admin.disk('node-3')}")
     admin.sees("node-3 is down", "do not wipe it")
     admin.levee("volume attach v --node node-1")
-    admin.sees(r"volume v is blocked.* on nodes \d\n")
+    admin.sees(r"volume v is blocked.* on node-\d\n")
     admin.levee("volume detach v")
     admin.follow("volume v is blocked", "volume salvage")
     admin.sees(r"volume v: the data at 0\+4096")

@@ -71,14 +71,14 @@ fn elsewhere(view: &View<'_>, leaving: u64) -> Condition {
         let why = format!("packs of {width} fragments need {width} nodes: start the nodes that are down, or add some");
         return condition(EventKind::Repair, "cluster", ConditionWord::NoPlace, Severity::Warning, what).doing(why);
     }
-    if let Some(volume) = census.all().find(|(_, it)| it.lacks_nodes).and_then(|(id, _)| view.state.volume(id)) {
-        let what = format!("copies cannot be re-replicated: no further node has a disk for volume {}", volume.name);
+    if let Some(name) = census.all().find(|(_, it)| it.lacks_nodes).map(|(id, _)| view.state.public_name(id)) {
+        let what = format!("copies cannot be re-replicated: no further node has a disk for volume {name}");
         let why = "add disks of its class, or raise the weight of disks that have none";
         return condition(EventKind::Repair, "cluster", ConditionWord::NoPlace, Severity::Warning, what).doing(why);
     }
     let (have, are) = if leaving == 1 { ("has", "is") } else { ("have", "are") };
-    let progress = match census.all().find(|(_, it)| it.is_held_up).and_then(|(id, _)| view.state.volume(id)) {
-        Some(Volume { name, .. }) => {
+    let progress = match census.all().find(|(_, it)| it.is_held_up).map(|(id, _)| view.state.public_name(id)) {
+        Some(name) => {
             format!("{have} to move; those of volume {name} wait for an unreachable node or disk")
         }
         None if census.all().any(|(id, _)| awaits_maintenance(view, id)) => {
@@ -174,12 +174,13 @@ fn retired(view: &View<'_>) -> Option<Condition> {
 fn unconfirmed(view: &View<'_>, at_risk: &AtRisk) -> Option<Condition> {
     let of = |what: String| condition(EventKind::Repair, "cluster", ConditionWord::Unknown, Severity::Warning, what);
     let ids = at_risk.iter().filter(|(id, it)| it.unconfirmed && !view.state.is_blocked(*id));
-    let is_offline = |volume: &&Volume| volume.user().is_some_and(|user| view.is_down(user.node));
-    let volumes: Vec<&Volume> = ids.filter_map(|(id, _)| view.state.volume(*id)).filter(|it| !is_offline(it)).collect();
+    let is_online = |volume: &Volume| volume.user().is_none_or(|user| !view.is_down(user.node));
+    let volumes: Vec<VolumeId> =
+        ids.map(|(id, _)| *id).filter(|id| view.state.volume(*id).is_some_and(is_online)).collect();
     let wait = "wait for that before you stop another node or replace a disk";
-    if let Some(first) = volumes.first() {
+    if let Some(first) = volumes.first().map(|id| view.state.public_name(*id)) {
         let count = counted(volumes.len() as u64, "volume", "volumes");
-        let found = of(format!("the copies of {count} are not known to be complete, such as those of {}", first.name));
+        let found = of(format!("the copies of {count} are not known to be complete, such as those of {first}"));
         return Some(found.doing(format!("they are checked after a restart, an upgrade or a recovery; {wait}")));
     }
     if let Some(node) = view.unreported_nodes().next() {
@@ -192,7 +193,7 @@ fn unconfirmed(view: &View<'_>, at_risk: &AtRisk) -> Option<Condition> {
 
 fn crowded(view: &View<'_>, at_risk: &AtRisk) -> Option<Condition> {
     let crowded = || at_risk.iter().filter(|(_, it)| it.crowded_chunks > 0);
-    let name = &view.state.volume(crowded().next()?.0)?.name;
+    let name = view.state.public_name(crowded().next()?.0);
     let chunks = counted(crowded().map(|(_, it)| u64::from(it.crowded_chunks)).sum(), "chunk has", "chunks have");
     let what =
         format!("{chunks} more copies or fragments in one zone, rack or node than necessary, as in volume {name}");

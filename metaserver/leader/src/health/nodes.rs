@@ -68,7 +68,7 @@ fn away(view: &View<'_>, id: NodeId, name: &str) -> Condition {
     }
     let found = of(Severity::Warning, format!("node {name} {state}"));
     if let Some(volume) = disks.iter().find_map(|(id, disk)| view.lost_without(*id, disk).next()) {
-        let name = view.state.volume(volume).map_or("", |volume| &volume.name);
+        let name = view.state.public_name(volume);
         return found.doing(format!("start its daemon, and do not wipe it: it may have data that volume {name} lacks"));
     }
     if given_up {

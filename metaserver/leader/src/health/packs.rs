@@ -76,8 +76,8 @@ fn unsatisfied(view: &View<'_>) -> Option<Condition> {
 fn failed(view: &View<'_>) -> Option<Condition> {
     let mut reported = Affected::default();
     for (id, report) in reports(view, |report| report.problem.is_some()) {
-        if let Some((volume, problem)) = view.state.volume(id).zip(report.problem.as_deref()) {
-            reported.add(&volume.name, &one_line(problem));
+        if let Some(problem) = &report.problem {
+            reported.add(view.state.public_name(id).name, &one_line(problem));
         }
     }
     let Affected { volumes, first } = if reported.volumes > 0 { &reported } else { &view.observed.packs.failed };

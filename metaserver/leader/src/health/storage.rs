@@ -14,11 +14,12 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
     // The condition of the whole cluster covers a class that is no fuller.
     all.extend(info.classes.iter().filter(|class| class.level > info.level).filter_map(filling));
 
-    let volumes = view.state.storage_changes().filter_map(|id| view.state.volume(id));
-    let changes = volumes.filter_map(|volume| Some((&volume.name, volume.storage_change.as_ref()?.paused.as_ref())));
+    let change_of = |id| view.state.volume(id)?.storage_change.as_ref();
+    let changes = view.state.storage_changes().filter_map(|id| Some((id, change_of(id)?.paused.as_ref())));
     let (paused, running): (Vec<_>, Vec<_>) = changes.partition(|(_, why)| why.is_some());
     let count = |changes: &[_]| counted(changes.len() as u64, "volume", "volumes");
-    if let Some((name, Some(why))) = paused.first() {
+    if let Some((id, Some(why))) = paused.first() {
+        let name = view.state.public_name(*id).name;
         let what = format!("the change of class or copies is paused for {}; volume {name}: {why}", count(&paused));
         let found = condition(EventKind::Rebalance, CHANGES, ConditionWord::NoPlace, Severity::Warning, what);
         all.push(found.doing(format!(
@@ -26,7 +27,8 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
              lower its --copies"
         )));
     }
-    if let Some((name, _)) = running.first() {
+    if let Some((id, _)) = running.first() {
+        let name = view.state.public_name(*id).name;
         let what = format!("the class or copies of {} are changing", count(&running));
         let found = condition(EventKind::Rebalance, CHANGES, ConditionWord::Running, Severity::Info, what);
         all.push(found.doing(format!("repairs and rebalances go first; `levee volume show {name}` has the progress")));

@@ -49,7 +49,7 @@ impl Teller {
             let ripe = view.now.saturating_duration_since(since) >= patience(key.kind, key.word, begins);
             match found.get(&key) {
                 Some(condition) if ripe && change.began.len() < room => {
-                    change.notes.extend(began(condition));
+                    change.notes.extend(began(view, condition));
                     change.began.push(key);
                 }
                 None if ripe && (knows_all || is_surely_over(view, &key)) => {
@@ -101,7 +101,7 @@ fn is_told(kind: EventKind, word: ConditionWord) -> bool {
     }
 }
 
-fn began(condition: &Condition) -> Option<Note> {
+fn began(view: &View<'_>, condition: &Condition) -> Option<Note> {
     let Condition { kind, subject, word, severity, text, doing, .. } = condition;
     if !is_told(*kind, *word) {
         return None;
@@ -113,7 +113,8 @@ fn began(condition: &Condition) -> Option<Note> {
     let group = subject.strip_prefix(REPLICATION_SUBJECT).map(|name| format!("replication group {name}"));
     let prefix = group.or_else(|| credentials::is_subject(subject).then(|| subject.clone()));
     let text = prefix.and_then(|prefix| text.strip_prefix(&prefix)).unwrap_or(text);
-    let names = ["node", "volume", "disk", "meta server", "cluster"].map(|what| format!("{what} {subject}"));
+    let shown = view.state.public_name_of_hidden(subject).map_or_else(|| subject.clone(), |name| name.to_string());
+    let names = ["node", "volume", "disk", "meta server", "cluster"].map(|what| format!("{what} {shown}"));
     let text = text.strip_prefix("the trash").unwrap_or(text);
     let rest =
         names.iter().find_map(|name| text.strip_prefix(name.as_str())).unwrap_or(text).trim_start_matches([' ', ':']);

@@ -77,7 +77,7 @@ impl<'a> View<'a> {
 
     /// The node's name, or its number if it is unknown.
     pub fn name(&self, node: NodeId) -> String {
-        self.state.node(node).map_or_else(|| node.to_string(), |n| n.name.clone())
+        self.state.node_name(node)
     }
 
     /// What the node's daemon runs: as refused by this leader, else as registered.

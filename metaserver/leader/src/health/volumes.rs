@@ -65,9 +65,7 @@ pub fn derive(view: &View<'_>, at_risk: &[(VolumeId, VolumeRedundancy)], all: &m
     // Of those that are equally bad the ones that are known stay: what is left out passes for over.
     found.sort_by_key(|condition| (Reverse(condition.severity), view.state.told_since(&condition.key()).is_none()));
     found.truncate(MAX_CONDITIONS);
-    for problem in found.iter_mut().filter(|it| it.severity != Severity::Info && it.word != ConditionWord::Held) {
-        problem.doing.extend(explain_name(view, &problem.subject));
-    }
+    found.iter_mut().for_each(|condition| use_public_name(view, condition));
     all.append(&mut found);
 }
 
@@ -156,12 +154,10 @@ fn lost(view: &View<'_>, id: VolumeId, volume: &Volume) -> Condition {
     }
 }
 
-/// Users do not know the names of hidden volumes.
-fn explain_name(view: &View<'_>, name: &str) -> Option<String> {
-    let id = view.state.volume_id(name).ok().filter(|_| name.starts_with('.'))?;
-    match &view.state.volume(id)?.trashed {
-        Some(trashed) => Some(format!("this is volume {} in the trash", trashed.name)),
-        None => Some(format!("clones such as {} read this volume", clone_of(view, id)?)),
+/// The subject keeps a hidden volume's own name, which identifies the condition.
+fn use_public_name(view: &View<'_>, condition: &mut Condition) {
+    if let Some(public) = view.state.public_name_of_hidden(&condition.subject) {
+        condition.text = condition.text.replace(&condition.subject, &public.to_string());
     }
 }
 
@@ -238,10 +234,7 @@ fn advise_salvage(view: &View<'_>, id: VolumeId, found: &mut Vec<Condition>) {
 
 /// The name of a descendant that users see.
 fn clone_of<'a>(view: &View<'a>, ancestor: VolumeId) -> Option<&'a str> {
-    let state = view.state;
-    let descendants = state.volume_ids().filter(|id| state.with_ancestors(*id).any(|(other, _)| other == ancestor));
-    let mut volumes = descendants.filter_map(|id| state.volume(id));
-    volumes.find(|volume| !volume.name.starts_with('.') && !volume.read_only).map(|volume| volume.name.as_str())
+    view.state.clones_of(ancestor).find(|clone| !clone.is_hidden()).map(|clone| clone.name.as_str())
 }
 
 /// A volume whose node is away.

@@ -4,6 +4,7 @@
 //! only the leader sees (a node that is not heard of any more) it proposes as a command of its own.
 
 use crate::limits::MAX_EVENTS;
+use crate::machine::level::RELEASE_0_5;
 use crate::machine::state::State;
 use levee_proto::api::{Event, EventKind, EventPage, Scope, Severity};
 
@@ -16,9 +17,13 @@ impl State {
         text: impl Into<String>,
     ) {
         let at_ms = self.clock_ms();
+        let (mut subject, mut text): (String, String) = (subject.into(), text.into());
+        let is_renamed = kind == EventKind::Volume && self.level() >= RELEASE_0_5;
+        if let Some(public) = is_renamed.then(|| self.public_name_of_hidden(&subject)).flatten() {
+            (subject, text) = (public.name.into(), format!("({}) {text}", public.remark.unwrap_or_default()));
+        }
         let events = &mut self.tables.events;
         events.last += 1;
-        let (subject, text) = (subject.into(), text.into());
         events.kept.push_back(Event { seq: events.last, at_ms, kind, severity, subject, text });
         if events.kept.len() > MAX_EVENTS {
             events.kept.pop_front();

@@ -18,6 +18,7 @@ mod level;
 mod node_infos;
 mod ordered_table;
 mod plain_text;
+mod public_names;
 mod qos_infos;
 mod quotas;
 mod records;

@@ -109,7 +109,7 @@ impl State {
     }
 
     /// The node's name, or its number if it is unknown.
-    pub(crate) fn node_name(&self, id: NodeId) -> String {
+    pub fn node_name(&self, id: NodeId) -> String {
         self.tables.nodes.get(&id).map_or_else(|| id.to_string(), |n| n.name.clone())
     }
 

@@ -5,7 +5,7 @@
 
 use crate::limits::MAX_SOCKET_PATH;
 use crate::machine::{
-    Change, MOBILITY, Migration, OnVolume, Operation, Party, State, WRITERS, conflict, invalid, over,
+    Change, MOBILITY, Migration, OnVolume, Operation, Party, RELEASE_0_5, State, WRITERS, conflict, invalid, over,
 };
 use levee_proto::api::{
     Claim, ClaimVolume, Claimed, EndMigration, EventKind, MigrationSide, Problem, StandbyIntent, VolumeInfo,
@@ -156,7 +156,8 @@ impl State {
             return Ok(());
         }
         if self.tables.nodes.get(&party.node).is_none_or(|node| node.removed) {
-            return Err(conflict(format!("node {} was removed: end the migration on its other node", party.node)));
+            let node = if self.level() < RELEASE_0_5 { party.node.to_string() } else { self.node_name(party.node) };
+            return Err(conflict(format!("node {node} was removed: end the migration on its other node")));
         }
         self.hand_over(id, party.node, false);
         self.set_tenure(id, Some(party.tenure), None);

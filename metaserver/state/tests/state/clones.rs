@@ -114,6 +114,7 @@ fn a_deleted_volume_stays_out_of_sight_for_its_clones() {
     assert!(state.snapshots_after(None, Default::default(), 9).unwrap().is_empty());
     assert_eq!(state.volume_named(".deleted-1").unwrap_err().kind, ProblemKind::NotFound);
     assert_eq!(kind(attach(&mut state, ".deleted-1", None)), ProblemKind::NotFound);
+    assert_eq!(state.public_name(VolumeId(1)).to_string(), "d (data that it inherits)");
     create(&mut state, "golden", GIB, 1).expect("the name is free");
 
     assert_eq!(state.chores().collect::<Vec<_>>(), [VolumeId(1)], "what its head alone saw is dropped");

@@ -60,6 +60,7 @@ fn they_come_with_many_clones_and_go_with_them() {
     assert_eq!((state.chores().count(), read_copies(&state)), (0, 3));
     clones(&mut state, "c", 1);
     complete(&mut state, ".mirror-66");
+    assert_eq!(state.public_name(VolumeId(66)).to_string(), "v (extra copies for its clones)");
     let found = mirrors(&state, "few-1");
     assert_eq!((found.len(), found[0].chunks.len(), found[0].view.version), (1, 1, Version(1)));
     assert_eq!(read_copies(&state), 6);

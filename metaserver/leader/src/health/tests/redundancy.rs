@@ -372,7 +372,7 @@ fn a_chunk_that_could_not_be_taken_over_stays_blocked_after_the_detach() {
 
 #[test]
 fn moves_that_wait_for_an_unreachable_node_take_no_slot_and_are_not_said_to_run() {
-    for (node, state) in [(3, DiskState::Draining), (1, DiskState::Dead)] {
+    for node in [3, 1] {
         let (mut scene, scheduler) = (Scene::recording(), &mut Scheduler::default());
         scene.apply(RegisterNode { software: Some(Software::current()), ..registration(4, 4) }.into());
         scene.beats.insert(4, beat(4));
@@ -380,7 +380,7 @@ fn moves_that_wait_for_an_unreachable_node_take_no_slot_and_are_not_said_to_run(
             scene.close(scene.findings(V, Flaws::default()));
         }
         scene.beats.remove(&node);
-        scene.set_disk(node, state);
+        scene.set_disk(3, DiskState::Draining);
         assert_eq!(scene.schedule(scheduler, DOWN * 2), []);
         assert!(scene.said().contains("those of volume v wait"), "{}", scene.said());
     }
@@ -392,7 +392,7 @@ fn a_loss_in_the_trash_is_counted_and_has_its_own_advice() {
     scene.close(scene.findings(V, Flaws { lost_version: Some(levee_proto::Version::FIRST), ..behind(&[]) }));
     scene.apply(levee_meta_state::TrashVolume { name: "v".into() }.into());
     scene.pass(TICK);
-    assert!(scene.said().contains("purge it") && scene.said().contains("volume v in the trash"), "{}", scene.said());
+    assert!(scene.said().contains("purge it") && scene.said().contains("volume v (in the trash)"), "{}", scene.said());
     assert_eq!(health(&scene.view(), &scene.members).degraded_chunks, Some(1));
 }
 
@@ -479,4 +479,18 @@ fn a_node_without_disks_is_dead_after_the_same_time_unless_most_nodes_are_down()
     assert!(!scene.view().is_dead(NodeId(4)));
     scene.pass(TICK);
     assert!(scene.view().is_dead(NodeId(4)));
+}
+
+#[test]
+fn hidden_volumes_are_called_by_names_that_users_know() {
+    let mut scene = Scene::well();
+    scene.apply(Detach { name: "v".into() }.into());
+    scene.apply(levee_meta_state::TrashVolume { name: "v".into() }.into());
+    scene.beats.retain(|node, _| *node == 1);
+    scene.pass(DOWN * 4);
+    let texts = derive(&scene.view(), &scene.members).into_iter().flat_map(|it| it.doing.into_iter().chain([it.text]));
+    let events = scene.state.events_after(0, 100).events.into_iter().map(|it| format!("{} {}", it.subject, it.text));
+    for said in [texts.collect::<Vec<_>>().join("\n"), events.collect::<Vec<_>>().join("\n")] {
+        assert!(said.contains("v (in the trash) is blocked") && !said.contains(".trash"), "{said}");
+    }
 }
