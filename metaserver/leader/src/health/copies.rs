@@ -46,7 +46,9 @@ fn too_few_nodes(view: &View<'_>) -> Option<Condition> {
     let first = lacking.first()?;
     let of = counted(lacking.len() as u64, "volume wants", "volumes want");
     let what = format!("{of} more copies than there are nodes with disks in service ({nodes})");
-    let todo = format!("add nodes with disks; {} wants {} copies", first.name, first.copies);
+    let is_any_dead = view.state.node_ids().any(|node| view.is_dead(node) && view.state.takes_volumes(node));
+    let start = if is_any_dead { "start the nodes that are down, or " } else { "" };
+    let todo = format!("{start}add nodes with disks; {} wants {} copies", first.name, first.copies);
     Some(condition(EventKind::Repair, "cluster", ConditionWord::NoPlace, Severity::Warning, what).doing(todo))
 }
 

@@ -66,14 +66,14 @@ impl State {
         }
         // Classes, types and nodes differ between sites. What this one lacks is left at its default.
         let copies = copies.unwrap_or(offered.copies);
-        let class = offered.class.filter(|class| self.check_copies(&name, copies, Some(*class)).is_ok());
+        let min_copies = self.min_copies_after((offered.copies, offered.min_copies), copies);
+        let class = offered.class.filter(|it| self.check_copies_of_new(&name, copies, min_copies, Some(*it)).is_ok());
         let options = VolumeOptions {
             encrypt: offered.encrypted,
             volume_type: offered.volume_type.clone().filter(|name| self.volume_type(name).is_ok()),
             failover: self.new_failover(offered.failover.as_deref()).unwrap_or_default(),
             ..VolumeOptions::default()
         };
-        let min_copies = self.min_copies_after((offered.copies, offered.min_copies), copies);
         let request = CreateVolume { name: name.clone(), size: offered.size, copies, min_copies, class, options };
         let volume = self.apply(&request)?.id;
         _ = self.apply(&OnVolume { name, request: offered.qos });

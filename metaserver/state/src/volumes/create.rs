@@ -2,12 +2,12 @@
 
 use crate::limits::{MAX_BATCH_VOLUMES, MAX_COPIES, MAX_VOLUMES, VOLUME_WEIGHT};
 use crate::machine::{
-    Answer, Change, Disk, Growth, LABEL_WEIGHT, MOBILITY, State, TENANTS, Thing, Volume, exists, invalid, no_space,
-    validate_failover, validate_full_name, validate_labels,
+    Answer, Change, Disk, Growth, LABEL_WEIGHT, MOBILITY, RELEASE_0_5, State, TENANTS, Thing, Volume, exists, invalid,
+    no_space, validate_failover, validate_full_name, validate_labels,
 };
 use levee_proto::api::*;
 use levee_proto::units::{MAX_EXISTING_VOLUME_SIZE, MAX_VOLUME_SIZE, show_size};
-use levee_proto::{BLOCK_SIZE, DiskId};
+use levee_proto::{BLOCK_SIZE, DiskId, NodeId};
 use std::collections::BTreeSet;
 
 impl Change for CreateVolume {
@@ -141,7 +141,7 @@ impl State {
         let copies = storage.copies.unwrap_or(request.copies);
         let min_copies = self.min_copies_after((request.copies, request.min_copies), copies);
         let class = storage.class_or(request.class);
-        self.check_copies(name, copies, class)?;
+        self.check_copies_of_new(name, copies, min_copies, class)?;
         let volume = Volume {
             class,
             geometry: parent.map(|parent| parent.geometry).unwrap_or_default(),
@@ -199,11 +199,39 @@ impl State {
         Ok(())
     }
 
-    /// A volume that could never be written is refused at once.
-    pub(crate) fn check_copies(&self, name: &str, copies: u8, class: Option<DiskClass>) -> Result<(), Problem> {
+    /// Dead nodes count, as long as the others can take writes: chunks begin with fewer copies, and get the rest when
+    /// those nodes return or are replaced.
+    pub(crate) fn check_copies_of_new(
+        &self,
+        name: &str,
+        copies: u8,
+        min_copies: u8,
+        class: Option<DiskClass>,
+    ) -> Result<(), Problem> {
+        let disks = || self.tables.disks.values().filter(|disk| class.is_none_or(|class| class == disk.class));
+        let dead_nodes = || {
+            let mut dead: BTreeSet<NodeId> = disks().map(|disk| disk.node).collect();
+            disks().filter(|disk| disk.state() != DiskState::Dead).for_each(|disk| _ = dead.remove(&disk.node));
+            dead.into_iter().filter(|node| self.takes_volumes(*node)).count()
+        };
+        // One of two copies goes on alone.
+        let for_writes = if copies == 2 { 1 } else { min_copies.into() };
+        self.check_copies(name, copies, class).or_else(|refusal| {
+            let live = self.nodes_in_service(class);
+            let can_begin = self.level() >= RELEASE_0_5 && live >= for_writes && live + dead_nodes() >= copies.into();
+            if can_begin { Ok(()) } else { Err(refusal) }
+        })
+    }
+
+    fn nodes_in_service(&self, class: Option<DiskClass>) -> usize {
         let fits = |disk: &Disk| disk.state() == DiskState::InService && class.is_none_or(|class| class == disk.class);
         let serves = |id: &DiskId| self.tables.disks.get(id).is_some_and(fits);
-        let have = self.tables.nodes.values().filter(|n| n.disks.iter().any(serves)).count();
+        self.tables.nodes.values().filter(|n| n.disks.iter().any(serves)).count()
+    }
+
+    /// Refuses more copies than there are nodes for now.
+    pub(crate) fn check_copies(&self, name: &str, copies: u8, class: Option<DiskClass>) -> Result<(), Problem> {
+        let have = self.nodes_in_service(class);
         let need = usize::from(copies);
         if have >= need {
             return Ok(());

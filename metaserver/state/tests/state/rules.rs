@@ -314,3 +314,22 @@ fn a_detached_volume_is_given_its_epochs_anew_and_every_node_is_told() {
     state.apply(&DeleteVolume { name: "v".into() }).unwrap();
     assert_eq!(state.intent(NodeId(1), 0).unwrap().eras, []);
 }
+
+#[test]
+fn a_volume_is_created_while_a_node_is_dead_if_the_others_can_take_its_writes() {
+    use levee_meta_state::{Decider, RemoveNode};
+    for (level, nodes, dead, is_created) in [(15, 3, 1, true), (15, 2, 1, true), (15, 3, 2, false), (14, 3, 1, false)] {
+        let mut state = cluster_at(level, &vec![9; nodes]);
+        (1..=dead).for_each(|disk| _ = set_disk(&mut state, disk, DiskState::Dead, Decider::Silence));
+        assert_eq!(create(&mut state, "v", GIB, nodes as u8).is_ok(), is_created, "{dead} of {nodes} at level {level}");
+    }
+
+    let mut state = cluster(&[9, 9, 9]);
+    set_disk(&mut state, 3, DiskState::Dead, Decider::Silence);
+    let opened = create_open(&mut state, "v", GIB, 3);
+    assert_eq!(allocate(&mut state, "v", opened.epoch, &[0]).unwrap()[0].replicas.len(), 2);
+    set_disk(&mut state, 3, DiskState::InService, Decider::Silence);
+    assert!(needs_repair(&state, opened.id));
+    state.apply(&RemoveNode { node: NodeId(2), force: true }).unwrap();
+    assert_eq!(kind(create(&mut state, "w", GIB, 3)), ProblemKind::NoSpace, "a removed node does not return");
+}

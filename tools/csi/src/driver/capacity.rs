@@ -62,8 +62,10 @@ async fn in_cluster(meta: &MetaClient, class: Option<DiskClass>, copies: u8) -> 
         answer => answer?,
     };
     let mut disks = meta.disks().await?;
-    disks.retain(|disk| disk.state == DiskState::InService && class.is_none_or(|class| class == disk.class));
+    disks.retain(|disk| disk.state != DiskState::Draining && class.is_none_or(|class| class == disk.class));
+    // Volumes can be created while a node is dead.
     let nodes: BTreeSet<_> = disks.iter().map(|disk| disk.node).collect();
+    disks.retain(|disk| disk.state == DiskState::InService);
     if cluster.level == CapacityLevel::Full || nodes.len() < copies.into() {
         return Ok(NO_ROOM);
     }

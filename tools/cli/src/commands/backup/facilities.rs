@@ -18,11 +18,16 @@ pub struct Disks(Option<Vec<DiskInfo>>);
 
 impl Disks {
     pub async fn of(meta: &MetaClient) -> Result<Disks> {
-        let in_service =
-            |all: Vec<DiskInfo>| all.into_iter().filter(|disk| disk.state == DiskState::InService).collect();
-        Ok(Disks(if_visible(meta.disks().await)?.map(in_service)))
+        let Some(mut disks) = if_visible(meta.disks().await)? else { return Ok(Disks(None)) };
+        disks.retain(|disk| disk.state != DiskState::Draining);
+        if disks.iter().any(|disk| disk.state == DiskState::Dead) {
+            let nodes = meta.nodes().await?;
+            disks.retain(|disk| nodes.iter().any(|node| node.id == disk.node && !node.removed && !node.draining));
+        }
+        Ok(Disks(Some(disks)))
     }
 
+    /// Dead nodes count, since a volume gets their copies when they return or are replaced.
     pub fn nodes_with(&self, class: Option<DiskClass>) -> u8 {
         let Some(disks) = &self.0 else { return u8::MAX };
         let nodes = disks.iter().filter(|disk| class.is_none_or(|class| disk.class == class)).map(|disk| disk.node);
