@@ -2,7 +2,6 @@
 
 const CHUNK_SIZE = 64 * 2 ** 20;
 const COPIES = [1, 2, 3, 4, 5];
-const DEFAULT_COPIES = 3;
 const DEFAULT_MIN_COPIES = 2;
 const SNAPSHOT_WAIT_MS = 5000;
 
@@ -14,12 +13,12 @@ const askCreate = () => ({
   fields: [
     textField("name", "Name"),
     sizeField("Size"),
-    choiceField("copies", "Copies", COPIES.map((n) => [n, n > 1 ? n : "1 (no redundancy)"]), DEFAULT_COPIES),
+    choiceField("copies", "Copies", [["", "Default"], ...COPIES.map((n) => [n, n > 1 ? n : "1 (no redundancy)"])], ""),
   ],
   async run(values) {
-    const copies = Number(values.copies);
+    const copies = Number(values.copies) || undefined;
     const wanted = { name: values.name.trim(), size: parseSize(values.size), copies };
-    await send("POST", "/v1/volumes", { ...wanted, min_copies: Math.min(copies, DEFAULT_MIN_COPIES) });
+    await send("POST", "/v1/volumes", { ...wanted, min_copies: copies && Math.min(copies, DEFAULT_MIN_COPIES) });
     return ["Volume ", volumeLink(wanted.name), " is created."];
   },
 });

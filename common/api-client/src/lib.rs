@@ -139,7 +139,7 @@ impl MetaClient {
             Err(error) if repeated && error.is(ProblemKind::Exists) => {
                 let found = self.volume(&request.name).await?;
                 let same = (found.size, found.copies, found.min_copies, found.epoch.0)
-                    == (request.size, request.copies, request.min_copies, 0);
+                    == (request.size, request.copies.unwrap_or(found.copies), request.min_copies, 0);
                 let options = &request.options;
                 let is_as_safe = found.encryption.is_some() >= options.encrypt && found.protected >= options.protected;
                 if same && is_as_safe { Ok(found) } else { Err(error) }

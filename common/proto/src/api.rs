@@ -205,7 +205,7 @@ mod tests {
     #[test]
     fn create_volume_has_defaults_and_json_is_plain() {
         let c: CreateVolume = serde_json::from_str(r#"{"name":"v","size":4096}"#).unwrap();
-        assert_eq!((c.copies, c.min_copies), (3, 2));
+        assert_eq!((c.copies, c.min_copies), (None, 2));
         let p = Problem::new(ProblemKind::NoSpace, "full");
         assert!(serde_json::to_string(&p).unwrap().contains(r#""kind":"no-space""#));
     }

@@ -323,6 +323,7 @@ BASE+100+10*(J-1), and its cores on the ports after that.
 Examples:
   levee up                              three nodes and a meta server; Ctrl-C stops them
   levee up --detach --dir /srv/levee    the same in the background; `levee down` stops them
+  levee up --metas 3 --nodes 2          two storage hosts and a witness
   levee up --metas 3 --nodes 5 --disks-per-node 2 --disk-size 100G
   levee up --detach node-2              start just that daemon again")]
 pub struct Up {

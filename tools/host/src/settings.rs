@@ -1,12 +1,11 @@
 //! A volume's disk class and number of copies.
 
 use crate::errors::Usage;
-use levee_proto::api::{ClassChoice, StorageSettings, VolumeInfo, default_min_copies};
+use levee_proto::api::{ClassChoice, DEFAULT_COPIES, StorageSettings, VolumeInfo, default_min_copies};
 
-pub const DEFAULT_COPIES: u8 = 3;
-
-/// The default, or what was asked for if that is possible.
-pub fn min_copies_for(copies: u8, wanted: Option<u8>) -> Result<u8, Usage> {
+/// The default, or what was asked for if that is possible. Without `copies`, the meta servers choose them.
+pub fn min_copies_for(copies: impl Into<Option<u8>>, wanted: Option<u8>) -> Result<u8, Usage> {
+    let copies = copies.into().unwrap_or(DEFAULT_COPIES);
     let min_copies = wanted.unwrap_or(default_min_copies(copies));
     if min_copies > copies {
         return Err(Usage(format!("--min-copies {min_copies} is more than --copies {copies}")));

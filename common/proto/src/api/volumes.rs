@@ -23,9 +23,9 @@ pub struct CreateVolume {
     pub name: String,
     /// Bytes: a multiple of 4096, at least 4096.
     pub size: u64,
-    /// Copies of every block (R), 1 to 5.
-    #[serde(default = "default_copies")]
-    pub copies: u8,
+    /// Copies of every block (R), 1 to 5. The default is 3, or 2 in a cluster with two storage nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copies: Option<u8>,
     /// Copies that must be durable before a write is acknowledged (m), 1 to `copies`.
     #[serde(default = "default_min_copies")]
     pub min_copies: u8,
@@ -38,16 +38,22 @@ pub struct CreateVolume {
 
 impl CreateVolume {
     /// A request without a class or options.
-    pub fn new(name: impl Into<String>, size: u64, copies: u8, min_copies: u8) -> CreateVolume {
+    pub fn new(name: impl Into<String>, size: u64, copies: impl Into<Option<u8>>, min_copies: u8) -> CreateVolume {
+        let copies = copies.into();
         CreateVolume { name: name.into(), size, copies, min_copies, class: None, options: VolumeOptions::default() }
     }
 }
 
-fn default_copies() -> u8 {
-    3
+/// The copies of a volume that names none, unless the cluster has two storage nodes.
+pub const DEFAULT_COPIES: u8 = 3;
+
+/// The copies of a volume that names none, given the nodes with disks. A single copy is never the default.
+pub fn default_copies(storage_nodes: usize) -> u8 {
+    if storage_nodes == 2 { 2 } else { DEFAULT_COPIES }
 }
+
 fn default_min_copies() -> u8 {
-    super::default_min_copies(default_copies())
+    super::default_min_copies(DEFAULT_COPIES)
 }
 
 /// Changes a volume or a snapshot.

@@ -81,7 +81,8 @@ fn away(view: &View<'_>, id: NodeId, name: &str) -> Condition {
             found.doing(format!("start its daemon; its copies are not re-replicated, because repair is held: {held}"))
         }
         None if !has_successor(view, id) => {
-            found.doing("start its daemon, or add a node: the others are too few to hold three copies")
+            let copies = if view.state.default_copies() == 2 { "two" } else { "three" };
+            found.doing(format!("start its daemon, or add a node: the others are too few to hold {copies} copies"))
         }
         None => found.doing(format!(
             "start its daemon; its copies are re-replicated to other nodes once it has been unreachable for {} s",
@@ -93,7 +94,8 @@ fn away(view: &View<'_>, id: NodeId, name: &str) -> Condition {
 /// Whether enough other nodes have disks for the default number of copies.
 fn has_successor(view: &View<'_>, node: NodeId) -> bool {
     let others = view.state.disks().filter(|(_, disk)| disk.state() == DiskState::InService && disk.node != node);
-    others.map(|(_, disk)| disk.node).collect::<std::collections::BTreeSet<_>>().len() >= 3
+    others.map(|(_, disk)| disk.node).collect::<std::collections::BTreeSet<_>>().len()
+        >= view.state.default_copies().into()
 }
 
 /// A node that is, or was, drained.

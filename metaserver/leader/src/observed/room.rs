@@ -11,9 +11,6 @@ use levee_proto::NodeId;
 use levee_proto::api::{DiskClass, DiskState, FailureDomain, Location, NodeState, Room};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Those of a volume that names none.
-const COPIES: usize = 3;
-
 /// Bytes of one node.
 #[derive(Clone, Copy, Default)]
 struct Space<'a> {
@@ -54,7 +51,7 @@ pub fn room(state: &State, observed: &Observed, class: Option<DiskClass>, now: M
         node.for_data = node.for_data.saturating_add(limit(open));
         node.for_repair = node.for_repair.saturating_add(limit(full));
     }
-    room_in(&working.into_values().collect::<Vec<_>>(), &arriving, COPIES.min(all.len()))
+    room_in(&working.into_values().collect::<Vec<_>>(), &arriving, usize::from(state.default_copies()).min(all.len()))
 }
 
 /// `arriving`: the bytes on disks that are out of service, and where these are.
@@ -140,7 +137,7 @@ mod tests {
 
     fn room_of(nodes: &[(u64, u64)]) -> (u64, u8, bool) {
         let nodes: Vec<_> = nodes.iter().map(|&(used, size)| space(used, size)).collect();
-        let room = room_in(&nodes, &[], COPIES.min(nodes.len())).unwrap();
+        let room = room_in(&nodes, &[], nodes.len().min(3)).unwrap();
         (room.bytes, room.copies, room.has_spare_node)
     }
 

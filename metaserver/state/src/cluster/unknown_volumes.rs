@@ -225,9 +225,8 @@ impl State {
             return Err(conflict(refusal(why)));
         }
         let (size, copies) = (request.size.unwrap_or(unknown.size), request.copies.unwrap_or(unknown.copies));
-        let (name, min_copies) =
-            (request.name.clone(), request.min_copies.unwrap_or(levee_proto::api::default_min_copies(copies)));
-        let creation = CreateVolume { name, size, copies, min_copies, class: None, options: VolumeOptions::default() };
+        let min_copies = request.min_copies.unwrap_or(levee_proto::api::default_min_copies(copies));
+        let creation = CreateVolume::new(request.name.clone(), size, copies, min_copies);
         creation.validate()?;
         let last_group = unknown.size - Geometry::default().group_size();
         if size <= last_group {

@@ -74,7 +74,8 @@ impl State {
             failover: self.new_failover(offered.failover.as_deref()).unwrap_or_default(),
             ..VolumeOptions::default()
         };
-        let request = CreateVolume { name: name.clone(), size: offered.size, copies, min_copies, class, options };
+        let request =
+            CreateVolume { name: name.clone(), size: offered.size, copies: Some(copies), min_copies, class, options };
         let volume = self.apply(&request)?.id;
         _ = self.apply(&OnVolume { name, request: offered.qos });
         self.add_member(id, offered.key, ReplicatedMember { volume, is_partial: true });

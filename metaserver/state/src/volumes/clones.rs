@@ -194,7 +194,7 @@ fn creation_of(state: &State, request: &CreateClones, size: u64, before: (u8, u8
     let (size, copies) = (request.size.unwrap_or(size), request.copies.unwrap_or(before.0));
     let min_copies = request.min_copies.unwrap_or(state.min_copies_after(before, copies));
     validate_copies(&name, copies, min_copies)?;
-    Ok(CreateVolume { name, size, copies, min_copies, class: None, options: request.options.clone() })
+    Ok(CreateVolume { name, size, copies: Some(copies), min_copies, class: None, options: request.options.clone() })
 }
 
 /// The longest names are the last ones.

@@ -62,7 +62,7 @@ impl Change for SetTypeCold {
             return Ok(());
         }
         let typed = || state.tables.volumes.iter().filter(|(_, volume)| volume.volume_type() == Some(name));
-        let new = (known.storage.class_or(None), known.storage.copies.unwrap_or(3));
+        let new = (known.storage.class_or(None), known.storage.copies.unwrap_or_else(|| state.default_copies()));
         let kinds: BTreeSet<_> = typed().map(|(_, volume)| (volume.class, volume.copies)).chain([new]).collect();
         for (class, copies) in kinds {
             self.policy.iter().try_for_each(|policy| state.check_cold(policy, copies, class))?;

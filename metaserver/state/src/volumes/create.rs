@@ -23,7 +23,7 @@ impl Change for CreateVolume {
         validate_labels(&self.options.labels)?;
         validate_failover(self.options.failover.as_deref())?;
         validate_size(&self.name, self.size, level)?;
-        validate_copies(&self.name, self.copies, self.min_copies)
+        validate_copies(&self.name, self.copies.unwrap_or(DEFAULT_COPIES), self.min_copies)
     }
 
     fn weight(&self) -> usize {
@@ -138,8 +138,11 @@ impl State {
     pub(crate) fn new_volume(&self, request: &CreateVolume, parent: Option<&Volume>) -> Result<Volume, Problem> {
         let CreateVolume { name, size, options, .. } = request;
         let storage = self.storage_of_new(name, options, parent.map(|parent| parent.name.as_str()));
-        let copies = storage.copies.unwrap_or(request.copies);
-        let min_copies = self.min_copies_after((request.copies, request.min_copies), copies);
+        let asked = (request.copies.unwrap_or_else(|| self.default_copies()), request.min_copies);
+        let (copies, min_copies) = storage.copies.map_or(asked, |it| (it, self.min_copies_after(asked, it)));
+        if request.copies.is_none() {
+            validate_copies(name, copies, min_copies)?;
+        }
         let class = storage.class_or(request.class);
         self.check_copies_of_new(name, copies, min_copies, class)?;
         let volume = Volume {
@@ -199,6 +202,14 @@ impl State {
         Ok(())
     }
 
+    /// The copies of a volume that names none. A dead or drained node counts until it is removed, so that an outage
+    /// does not lower them.
+    pub fn default_copies(&self) -> u8 {
+        let stays = |node: &NodeId| self.node(*node).is_some_and(|node| !node.removed);
+        let nodes: BTreeSet<NodeId> = self.tables.disks.values().map(|disk| disk.node).filter(stays).collect();
+        if self.level() < RELEASE_0_5 { DEFAULT_COPIES } else { default_copies(nodes.len()) }
+    }
+
     /// Dead nodes count, as long as the others can take writes: chunks begin with fewer copies, and get the rest when
     /// those nodes return or are replaced.
     pub(crate) fn check_copies_of_new(
@@ -215,7 +226,7 @@ impl State {
             dead.into_iter().filter(|node| self.takes_volumes(*node)).count()
         };
         // One of two copies goes on alone.
-        let for_writes = if copies == 2 { 1 } else { min_copies.into() };
+        let for_writes = if levee_proto::api::is_pair(copies) { 1 } else { min_copies.into() };
         self.check_copies(name, copies, class).or_else(|refusal| {
             let live = self.nodes_in_service(class);
             let can_begin = self.level() >= RELEASE_0_5 && live >= for_writes && live + dead_nodes() >= copies.into();

@@ -33,7 +33,8 @@ impl Change for VolumeType {
     }
 
     fn apply(&self, state: &mut State) -> Result<(), Problem> {
-        let (copies, class) = (self.storage.copies.unwrap_or(3), self.storage.class_or(None));
+        let (copies, class) =
+            (self.storage.copies.unwrap_or_else(|| state.default_copies()), self.storage.class_or(None));
         self.cold.iter().try_for_each(|policy| state.check_cold(policy, copies, class))?;
         let (name, types) = (&self.name, &mut state.tables.qos.types);
         if types.contains_key(name) {

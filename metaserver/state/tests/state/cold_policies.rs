@@ -254,7 +254,7 @@ fn a_new_volume_or_clone_needs_a_class_that_fits_the_policy_of_its_type() {
     let new = |class| CreateVolume {
         name: "w".into(),
         size: 1 << 30,
-        copies: 3,
+        copies: Some(3),
         min_copies: 2,
         class,
         options: options.clone(),

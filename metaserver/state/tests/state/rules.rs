@@ -333,3 +333,18 @@ fn a_volume_is_created_while_a_node_is_dead_if_the_others_can_take_its_writes() 
     state.apply(&RemoveNode { node: NodeId(2), force: true }).unwrap();
     assert_eq!(kind(create(&mut state, "w", GIB, 3)), ProblemKind::NoSpace, "a removed node does not return");
 }
+
+#[test]
+fn two_storage_nodes_make_two_copies_the_default() {
+    let copies = |state: &State, min_copies| {
+        state.clone().apply(&CreateVolume::new("v", GIB, None, min_copies)).map(|it| it.copies).map_err(|it| it.kind)
+    };
+    assert_eq!(copies(&cluster(&[9]), 1), Err(ProblemKind::NoSpace));
+    assert_eq!(copies(&cluster_at(14, &[9, 9]), 2), Err(ProblemKind::NoSpace));
+    let mut state = cluster(&[9, 9]);
+    register(&mut state, &node_named("diskless", 200, &[])).unwrap();
+    assert_eq!((copies(&state, 2), copies(&state, 3)), (Ok(2), Err(ProblemKind::Invalid)));
+    let mut state = cluster(&[9, 9, 9]);
+    set_disk(&mut state, 3, DiskState::Dead, levee_meta_state::Decider::Operator);
+    assert_eq!(copies(&state, 2), Ok(3), "an outage does not lower them");
+}

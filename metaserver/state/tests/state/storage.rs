@@ -24,7 +24,7 @@ pub fn mixed(zones: &[Option<&str>], hdds: &[u64]) -> State {
     }
     state.apply(&EnableFeature { feature: FEATURE_SET_COPIES.into() }).unwrap();
     let (name, class, options) = ("v".into(), Some(DiskClass::Ssd), Default::default());
-    state.apply(&CreateVolume { name, size: 1 << 30, copies: 3, min_copies: 2, class, options }).unwrap();
+    state.apply(&CreateVolume { name, size: 1 << 30, copies: Some(3), min_copies: 2, class, options }).unwrap();
     let epoch = open_on(&mut state, "v", 1).epoch;
     allocate(&mut state, "v", epoch, &Vec::from_iter(0..CHUNKS)).unwrap();
     state
@@ -216,7 +216,7 @@ fn a_detached_volume_is_opened_for_more_copies_unless_they_are_paused_or_repairs
     assert!(is_due(&state));
 
     let (name, class, options) = ("w".into(), Some(DiskClass::Hdd), Default::default());
-    state.apply(&CreateVolume { name, size: 1 << 30, copies: 2, min_copies: 1, class, options }).unwrap();
+    state.apply(&CreateVolume { name, size: 1 << 30, copies: Some(2), min_copies: 1, class, options }).unwrap();
     let epoch = open_on(&mut state, "w", 1).epoch;
     let disk = allocate(&mut state, "w", epoch, &[0]).unwrap()[0].replicas[0].disk;
     set_disk(&mut state, disk.0, DiskState::Dead, Decider::Operator);

@@ -233,9 +233,9 @@ pub struct Preheat {
     /// Name of the image [default: VOLUME if an image was backed up, else VOLUME-NAME]
     #[arg(value_parser = values::volume)]
     pub image: Option<String>,
-    /// Copies of every block: more can serve more readers
-    #[arg(long, visible_alias = "replicas", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=5))]
-    pub copies: u8,
+    /// Copies of every block: more can serve more readers [default: 3, or 2 with two storage nodes]
+    #[arg(long, visible_alias = "replicas", value_parser = clap::value_parser!(u8).range(1..=5))]
+    pub copies: Option<u8>,
     /// Wait until all data is in the cluster
     #[arg(long)]
     pub wait: bool,
@@ -272,7 +272,7 @@ pub struct Restore {
     /// Size of the volume [default: that of the backup, which is also the least]
     #[arg(long, value_name = "SIZE", value_parser = values::whole_blocks)]
     pub size: Option<u64>,
-    /// Copies of every block [default: 3]
+    /// Copies of every block [default: 3, or 2 with two storage nodes]
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=5))]
     pub copies: Option<u8>,
     /// Copies that must be durable before a write is acknowledged [default: 2, or 1 with a single copy]

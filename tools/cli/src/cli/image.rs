@@ -89,9 +89,9 @@ pub struct NewImage {
     /// Name of the image
     #[arg(value_parser = values::volume)]
     pub name: String,
-    /// Copies of every block
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=5))]
-    pub copies: u8,
+    /// Copies of every block [default: 3, or 2 with two storage nodes]
+    #[arg(long, value_parser = clap::value_parser!(u8).range(1..=5))]
+    pub copies: Option<u8>,
     /// Copies that must be durable before a write is acknowledged [default: 2, or 1 with a single copy]
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=5))]
     pub min_copies: Option<u8>,

@@ -16,12 +16,16 @@ Writes a directory for each host, to be copied to its /etc/levee, and STEPS.md w
 A host may be a meta server and a node at once. Only files in --out are written: disks are formatted when you follow \
 the steps. They include the daemons' private keys and the admin token, so keep them secret.
 
+Two storage hosts need a witness: a small third machine that is named only in --meta. Their volumes get two copies.
+
 Each run makes a new cluster: `levee node add` adds a host to an existing one.
 
 Examples:
   levee init --meta 10.0.0.1,10.0.0.2,10.0.0.3 --out cluster \\
     --node host-1=10.0.0.1:/dev/nvme1n1 --node host-2=10.0.0.2:/dev/nvme1n1,/dev/nvme2n1 \\
     --node host-3=10.0.0.3:/dev/nvme1n1
+  levee init --meta 10.0.0.1,10.0.0.2,10.0.0.9 --out site \\
+    --node host-1=10.0.0.1:/dev/nvme1n1 --node host-2=10.0.0.2:/dev/nvme1n1
   levee init check                      check this host, with its files in /etc/levee"
 )]
 pub struct Init {

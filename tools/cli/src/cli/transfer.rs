@@ -39,7 +39,7 @@ pub struct VolumeImport {
 /// The settings of a volume that an import creates. An existing volume must have those that are given.
 #[derive(Args)]
 pub struct NewVolume {
-    /// Copies of every block of a new volume [default: 3]
+    /// Copies of every block of a new volume [default: 3, or 2 with two storage nodes]
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=5))]
     pub copies: Option<u8>,
     /// Copies that must be durable before a write is acknowledged [default: 2, or 1 with a single copy]

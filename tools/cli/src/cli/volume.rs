@@ -367,7 +367,7 @@ pub struct Create {
     #[arg(long, value_name = "SIZE", value_parser = values::volume_size)]
     #[arg(required_unless_present = "from", allow_hyphen_values = true)]
     pub size: Option<u64>,
-    /// Copies of every block [default: 3]
+    /// Copies of every block [default: 3, or 2 with two storage nodes]
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=5))]
     pub copies: Option<u8>,
     /// Copies that must be durable before a write is acknowledged [default: 2, or 1 with a single copy]

@@ -13,7 +13,7 @@ use anyhow::{Context, ensure};
 use levee_api_client::MetaClient;
 use levee_host::job::{is_disposable, this_command};
 use levee_host::progress::Update;
-use levee_host::settings::{DEFAULT_COPIES, min_copies_for};
+use levee_host::settings::min_copies_for;
 use levee_host::signals::Signals;
 use levee_host::temporary_attach::Borrow;
 use levee_host::transfer::{self, Moved};
@@ -110,7 +110,7 @@ pub async fn import(meta: &MetaClient, args: &VolumeImport, out: &Output) -> any
 }
 
 fn new_volume(args: &VolumeImport, size: u64) -> anyhow::Result<CreateVolume> {
-    let (new, copies) = (&args.new, args.new.copies.unwrap_or(DEFAULT_COPIES));
+    let (new, copies) = (&args.new, args.new.copies);
     Ok(CreateVolume {
         class: new.class.map(Into::into),
         options: VolumeOptions { encrypt: new.encrypt, volume_type: new.volume_type.clone(), ..Default::default() },

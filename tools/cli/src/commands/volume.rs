@@ -8,7 +8,7 @@ use crate::output::{Output, local};
 use crate::table::Columns;
 use levee_api_client::MetaClient;
 use levee_host::attachment;
-use levee_host::settings::{self, DEFAULT_COPIES, min_copies_for};
+use levee_host::settings::{self, min_copies_for};
 use levee_host::snapshot_mount::is_hidden;
 use levee_proto::api::{
     ClassChoice, CreateVolume, Family, NUMBER_MARK, NodeInfo, ParentName, SnapshotInfo, StorageSettings, VolumeInfo,
@@ -23,7 +23,7 @@ pub async fn create(meta: &MetaClient, args: &Create, out: &Output) -> anyhow::R
     family(&args.name, None, args.first)?;
     let Some(size) = args.size else { return Err(Usage("--size is missing: the size of the volume".into()).into()) };
     let name = &args.name;
-    let copies = args.copies.unwrap_or(DEFAULT_COPIES);
+    let copies = args.copies;
     let min_copies = min_copies_for(copies, args.min_copies)?;
     let volume = meta
         .create_volume(&CreateVolume {
@@ -39,7 +39,8 @@ pub async fn create(meta: &MetaClient, args: &Create, out: &Output) -> anyhow::R
     out.result(&volume, || {
         let size = show_size(volume.size);
         let note = if settings::has(&volume, asked) { "" } else { "\nIts type overrides --class or --copies." };
-        format!("Volume {name} of {size} is created; `levee volume attach {name}` serves it.{note}")
+        let with = if copies.is_none() && volume.copies == 2 { " with 2 copies" } else { "" };
+        format!("Volume {name} of {size} is created{with}; `levee volume attach {name}` serves it.{note}")
     })
 }
 

@@ -3,12 +3,13 @@
 use super::specs::{HostSpec, NodeSpec, PlaceSpec};
 use crate::cli::InitPlan;
 use crate::errors::Usage;
-use levee_proto::api::INTERNAL_PORT_OFFSET;
+use levee_proto::api::{FailureDomain, INTERNAL_PORT_OFFSET, Location, default_copies};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
-/// Copies that volumes have unless somebody asks for others: as many nodes with disks are needed.
-const USUAL_COPIES: usize = 3;
+/// What a site of two hosts needs to survive the loss of either.
+const ADD_A_WITNESS: &str = "name both hosts and a witness in --meta; a witness is any small third machine, which runs \
+                             only a meta server and needs no disks";
 /// Longest name of a directory for a host, as of a node.
 const META_FOLDER: &str = "meta";
 
@@ -66,6 +67,12 @@ impl<'a> Plan<'a> {
     /// Refuses what the daemons would refuse later, one by one, on their hosts.
     pub fn new(args: &'a InitPlan) -> Result<Self, Usage> {
         let refuse = |what: String| Err(Usage(what));
+        if args.meta.len() == 2 {
+            return refuse(format!(
+                "--meta names 2 hosts: use 1, 3 or 5, because two meta servers stop when either fails. To survive \
+                 that, {ADD_A_WITNESS}"
+            ));
+        }
         if ![1, 3, 5].contains(&args.meta.len()) {
             return refuse(format!("--meta names {} hosts: use 1, 3 or 5", args.meta.len()));
         }
@@ -155,11 +162,8 @@ impl<'a> Plan<'a> {
         if is_local.len() > 1 {
             notes.push("some hosts have a loopback address, which the others cannot reach".into());
         }
-        let storing = self.args.node.iter().filter(|node| !node.disks.is_empty()).count();
-        if storing < USUAL_COPIES {
-            notes
-                .push(format!("{storing} nodes have disks: the default of {USUAL_COPIES} copies needs {USUAL_COPIES}"));
-        }
+        notes.extend(self.note_on_copies());
+        notes.extend(FailureDomain::ALL.into_iter().find_map(|domain| self.note_on_quorum(domain)));
         if self.args.meta.len() == 1 {
             notes.push(
                 "one meta server: while it is down, nothing can be changed, and its directory must not be lost".into(),
@@ -169,6 +173,44 @@ impl<'a> Plan<'a> {
             notes.push("the cluster will be open to everybody who reaches it, until `levee security enable`".into());
         }
         notes
+    }
+
+    fn storing(&self) -> impl Iterator<Item = &'a NodeSpec> {
+        self.args.node.iter().filter(|node| !node.disks.is_empty())
+    }
+
+    /// Whether the host is the third vote of two storage hosts, and nothing else.
+    pub fn is_witness(&self, host: &Host<'_>) -> bool {
+        self.storing().count() == 2 && self.args.meta.len() > 1 && host.node.is_none()
+    }
+
+    fn note_on_copies(&self) -> Option<String> {
+        let storing = self.storing().count();
+        match default_copies(storing) {
+            2 if self.args.meta.len() == 1 => Some(format!(
+                "2 nodes have disks, and there is no witness: volumes get 2 copies, but stop when the meta server's \
+                 host fails. To survive the loss of either host, {ADD_A_WITNESS}"
+            )),
+            2 => Some("2 nodes have disks: volumes get 2 copies, and survive the loss of any one host".into()),
+            copies => (storing < copies.into())
+                .then(|| "fewer than 2 nodes have disks: volumes need `--copies 1`, and have no redundancy".into()),
+        }
+    }
+
+    /// Copies that survive the loss of a domain are of no use if the meta servers do not.
+    fn note_on_quorum(&self, domain: FailureDomain) -> Option<String> {
+        let location = |spec| Location { zone: place_of(&self.args.zone, spec), rack: place_of(&self.args.rack, spec) };
+        let members: Vec<_> =
+            self.hosts().filter(|it| it.member.is_some()).filter_map(|it| it.node.map(location)).collect();
+        let beside = |one: &Location<'_>| members.iter().filter(|other| domain.is_shared(*one, **other)).count();
+        let (most, name) = (members.iter().map(beside).max()?, domain.name());
+        let copies_survive =
+            domain.count(self.storing().map(location)) >= default_copies(self.storing().count()).into();
+        (most > 1 && 2 * most > self.args.meta.len() && copies_survive).then(|| {
+            format!(
+                "{most} meta servers are in one {name}, so its loss stops the cluster: choose hosts in other {name}s"
+            )
+        })
     }
 }
 

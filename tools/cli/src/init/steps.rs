@@ -14,7 +14,11 @@ pub fn page(plan: &Plan<'_>) -> String {
     );
     for host in &hosts {
         // Writing to a String does not fail.
-        let _ = writeln!(page, "| `{}` | {} | {} |", host.name, host.address, units(host).join(", "));
+        let role = if plan.is_witness(host) { " (witness)" } else { "" };
+        let _ = writeln!(page, "| `{}` | {} | {}{role} |", host.name, host.address, units(host).join(", "));
+    }
+    if hosts.iter().any(|host| plan.is_witness(host)) {
+        page.push_str(WITNESS);
     }
     page.push_str(&installation(plan));
     page.push_str(
@@ -47,6 +51,10 @@ pub fn page(plan: &Plan<'_>) -> String {
     }
     page
 }
+
+const WITNESS: &str = "\n\
+    The witness stores no volumes. Its vote lets one storage host go on without the other, so it must\n\
+    not run on either of them, and should not share their power supply.\n";
 
 const SECRETS: &str = "\n## 5. Secrets\n\n\
     Keep `admin.token` in a safe place, and give each person and program a token of its own: see\n\

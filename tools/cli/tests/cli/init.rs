@@ -43,6 +43,32 @@ fn many(values: &[&str]) -> Text {
     Text::Many(values.iter().map(ToString::to_string).collect())
 }
 
+/// The notes and the steps for these meta servers, and so many storage hosts from 10.0.0.1 on.
+fn site(meta: &str, hosts: u8, more: &[&str]) -> (String, String) {
+    let dir = folder();
+    let nodes: Vec<_> = (1..=hosts).map(|n| format!("--node=h{n}=10.0.0.{n}:/dev/sdb")).collect();
+    let mut args = vec!["--meta", meta, "--out", dir.path().to_str().unwrap(), "--json"];
+    args.extend(nodes.iter().map(String::as_str).chain(more.iter().copied()));
+    let notes = init(&args).expect(0).json()["notes"].to_string();
+    (notes, std::fs::read_to_string(dir.path().join("STEPS.md")).unwrap())
+}
+
+#[test]
+fn two_hosts_get_a_witness_or_advice() {
+    let (notes, steps) = site("10.0.0.1,10.0.0.2,10.0.0.9", 2, &[]);
+    assert_eq!(notes, r#"["2 nodes have disks: volumes get 2 copies, and survive the loss of any one host"]"#);
+    assert!(steps.contains("| `meta-3` | 10.0.0.9 | levee-metad (witness) |"), "{steps}");
+    let (notes, steps) = site("10.0.0.1", 2, &[]);
+    assert!(notes.contains("name both hosts and a witness in --meta") && !steps.contains("witness"), "{notes}");
+}
+
+#[test]
+fn meta_servers_that_would_fail_with_one_rack_are_noted() {
+    let racks = ["--rack=h1=a", "--rack=h2=a", "--rack=h3=b", "--rack=h4=c"];
+    assert!(site("10.0.0.1,10.0.0.2,10.0.0.3", 4, &racks).0.contains("2 meta servers are in one rack"));
+    assert_eq!(site("10.0.0.1,10.0.0.3,10.0.0.4", 4, &racks).0, "[]");
+}
+
 #[test]
 fn every_host_gets_its_files() {
     let dir = folder();

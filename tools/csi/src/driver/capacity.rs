@@ -8,8 +8,9 @@ use crate::v1::volume_capability::access_mode::Mode;
 use crate::v1::{GetCapacityRequest, GetCapacityResponse};
 use anyhow::Result;
 use levee_api_client::MetaClient;
-use levee_host::settings::DEFAULT_COPIES;
-use levee_proto::api::{CapacityLevel, DEFAULT_PROJECT, DiskClass, DiskInfo, DiskState, ProblemKind, Resource};
+use levee_proto::api::{
+    CapacityLevel, DEFAULT_PROJECT, DiskClass, DiskInfo, DiskState, ProblemKind, Resource, default_copies,
+};
 use levee_proto::units::{BLOCK_SIZE, CHUNK_SIZE, MAX_VOLUME_SIZE};
 use std::collections::BTreeSet;
 use tonic::Code;
@@ -25,8 +26,11 @@ const NO_ROOM: Room = Room { free: Some(0), provisionable: Some(0) };
 
 pub async fn get(driver: &Driver, request: GetCapacityRequest) -> Result<GetCapacityResponse> {
     let Parameters { copies, class, .. } = Parameters::parse(&request.parameters)?;
-    let (copies, meta) = (copies.unwrap_or(DEFAULT_COPIES), driver.connect()?);
+    let meta = driver.connect()?;
     let (nodes, place) = (meta.nodes().await?, request.accessible_topology.unwrap_or_default());
+    // A project's token does not see which nodes have disks.
+    let storing = nodes.iter().filter(|node| !node.removed && !node.disks.is_empty()).count();
+    let copies = copies.unwrap_or(default_copies(if storing == 0 { nodes.len() } else { storing }));
     // Kubernetes sends a capability without an access mode.
     let mut wanted =
         request.volume_capabilities.iter().filter(|it| it.access_mode.unwrap_or_default().mode() != Mode::Unknown);

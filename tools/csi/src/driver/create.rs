@@ -14,7 +14,7 @@ use crate::v1::volume_content_source::Type;
 use crate::v1::{CreateVolumeRequest, CreateVolumeResponse, Volume};
 use anyhow::{Result, ensure};
 use levee_api_client::MetaClient;
-use levee_host::settings::{DEFAULT_COPIES, min_copies_for};
+use levee_host::settings::min_copies_for;
 use levee_proto::api::{CreateClones, CreateVolume, Family, SnapshotName, SnapshotState, VolumeInfo};
 use tonic::{Code, Status};
 
@@ -101,7 +101,7 @@ impl Plan {
             let names = Family::single(name);
             meta.create_clones(&CreateClones { from, names, size, copies, min_copies, restore: None, options }).await?;
         } else {
-            let (size, copies) = (self.sizes.choose(self.least_size, DEFAULT_SIZE)?, copies.unwrap_or(DEFAULT_COPIES));
+            let size = self.sizes.choose(self.least_size, DEFAULT_SIZE)?;
             let min_copies = min_copies.unwrap_or(min_copies_for(copies, None)?);
             meta.create_volume(&CreateVolume { name, size, copies, min_copies, class, options }).await?;
         }

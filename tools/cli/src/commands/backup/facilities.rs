@@ -27,6 +27,10 @@ impl Disks {
         Ok(Disks(Some(disks)))
     }
 
+    pub fn default_copies(&self) -> u8 {
+        levee_proto::api::default_copies(self.nodes_with(None).into())
+    }
+
     /// Dead nodes count, since a volume gets their copies when they return or are replaced.
     pub fn nodes_with(&self, class: Option<DiskClass>) -> u8 {
         let Some(disks) = &self.0 else { return u8::MAX };

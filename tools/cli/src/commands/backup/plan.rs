@@ -6,7 +6,7 @@ use crate::cli::Restore;
 use crate::output::Output;
 use anyhow::Result;
 use levee_api_client::MetaClient;
-use levee_host::settings::{DEFAULT_COPIES, min_copies_for};
+use levee_host::settings::min_copies_for;
 use levee_proto::api::*;
 use std::collections::BTreeMap;
 
@@ -35,7 +35,7 @@ impl Plan {
         let mut settings = if args.all || args.same_settings { stored.clone() } else { Settings::default() };
         let (name, disks) = (&names.name, Disks::of(meta).await?);
         let note = |text: String| out.note(&format!("levee: {name} {text}"));
-        let wanted = args.copies.or(settings.copies).unwrap_or(DEFAULT_COPIES);
+        let wanted = args.copies.or(settings.copies).unwrap_or(disks.default_copies());
         let asked_class = args.class.map(Into::into);
         let copies = args.copies.unwrap_or(wanted.min(disks.nodes_with(asked_class)).max(args.min_copies.unwrap_or(1)));
         if copies < wanted {

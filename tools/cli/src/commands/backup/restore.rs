@@ -13,7 +13,7 @@ use levee_api_client::{ClientError, MetaClient, wait_for};
 use levee_backup::{BLOCK, Backup, BegunRestore, OnDamage, Piece, Repository};
 use levee_host::job::is_disposable;
 use levee_host::progress::Update;
-use levee_host::settings::{DEFAULT_COPIES, min_copies_for};
+use levee_host::settings::min_copies_for;
 use levee_host::signals::Signals;
 use levee_host::temporary_attach::Borrow;
 use levee_host::transfer::{self, Device, Job, Socket};
@@ -50,7 +50,7 @@ pub async fn restore(meta: &MetaClient, repository: &Repository, args: &Restore,
         return Err(Usage("name a backup and a volume, or use --all".into()).into());
     };
     let names = family(volume, args.count, args.first)?;
-    min_copies_for(args.copies.unwrap_or(if args.same_settings { u8::MAX } else { DEFAULT_COPIES }), args.min_copies)?;
+    min_copies_for(args.copies.or(args.same_settings.then_some(u8::MAX)), args.min_copies)?;
     let backup = repository.backup(&meta.full_name(&name.to_string()).await?).await?;
     let settings = Settings::of_backup(&backup)?;
     let project = owner_of(&backup.name);
@@ -110,7 +110,7 @@ pub async fn carry_out(
         // A protected volume could not be discarded after a failure.
         let (name, protected) = (names.name, std::mem::take(&mut options.protected));
         options.encrypt |= backup.disk.encrypted;
-        let request = CreateVolume { name: name.clone(), size, copies, min_copies, class, options };
+        let request = CreateVolume { name: name.clone(), size, copies: Some(copies), min_copies, class, options };
         let mut volume = meta.create_volume(&request).await?;
         volume = set_identity(meta, &name, identity, out).await.unwrap_or(volume);
         let missing = match fill(meta, repository, backup, &volume, args, out).await {
@@ -247,7 +247,8 @@ pub async fn preheat(meta: &MetaClient, repository: &Repository, args: &Preheat,
         true => volume.clone(),
         false => format!("{volume}-{snapshot}"),
     });
-    let request = clones(&args.name, Family::single(&name), args.copies, min_copies_for(args.copies, None)?);
+    let copies = args.copies.unwrap_or(super::facilities::Disks::of(meta).await?.default_copies());
+    let request = clones(&args.name, Family::single(&name), copies, min_copies_for(copies, None)?);
     begin(meta, repository, with_type(meta, repository, request, out).await?, out).await?;
     seal(meta, repository, &backup, &name).await?;
     if args.wait {

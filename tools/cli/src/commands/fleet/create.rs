@@ -8,8 +8,7 @@ use crate::errors::Usage;
 use crate::output::Output;
 use anyhow::{Context, Result, bail};
 use levee_api_client::MetaClient;
-use levee_host::settings;
-use levee_proto::api::{CapacityInfo, CapacityLevel, DiskClass, Health, Scope, Severity};
+use levee_proto::api::{CapacityInfo, CapacityLevel, DEFAULT_COPIES, DiskClass, Health, Scope, Severity};
 
 pub async fn create(
     mut clusters: Vec<Cluster>,
@@ -36,7 +35,7 @@ pub async fn create(
     if let Some((cluster, _)) = states.iter().find(|(_, (exists, ..))| *exists) {
         bail!("cluster '{}' has a volume named '{name}' already", cluster.name);
     }
-    let needed = args.size.unwrap_or(0).saturating_mul(args.copies.unwrap_or(settings::DEFAULT_COPIES).into());
+    let needed = args.size.unwrap_or(0).saturating_mul(args.copies.unwrap_or(DEFAULT_COPIES).into());
     let ranked = states.iter().enumerate().filter_map(|(at, (cluster, (_, has_parent, health, capacity)))| {
         let is_wanted = *has_parent && labels.iter().all(|(key, value)| cluster.labels.get(key) == Some(value));
         Some((rank(health, capacity, args.class.map(Into::into), needed).filter(|_| is_wanted)?, at))
