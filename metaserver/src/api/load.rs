@@ -153,9 +153,10 @@ fn add_volume(
 ) {
     let sum = &mut load.redundancy;
     sum.volumes += 1;
+    let redundancy = view.redundancy(id);
     sum.healthy_chunks += u64::from(report.healthy_chunks);
-    sum.degraded_chunks += u64::from(report.degraded_chunks);
-    sum.waiting_chunks += u64::from(report.waiting_chunks);
+    sum.degraded_chunks += u64::from(redundancy.degraded_chunks);
+    sum.waiting_chunks += u64::from(redundancy.waiting_chunks);
     sum.leaving_replicas += u64::from(report.leaving_replicas);
     sum.copied_bytes = sum.copied_bytes.saturating_add(report.copied_bytes);
     sum.stalled_volumes += u64::from(report.stall.is_some());

@@ -152,6 +152,11 @@ pub struct VolumeReport {
 }
 
 impl VolumeReport {
+    /// Whether the gateway has copies to make or to move.
+    pub fn is_repairing(&self) -> bool {
+        self.degraded_chunks > 0 || self.leaving_replicas > 0
+    }
+
     /// A report without chunks or load.
     pub fn new(volume: VolumeId, epoch: Epoch, state: ServeState) -> VolumeReport {
         VolumeReport {

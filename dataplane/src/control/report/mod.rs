@@ -102,7 +102,7 @@ impl Reporter {
 
     /// Divides the node's limit among the volumes that have something to copy.
     async fn share_background_rate(&self, volumes: &[VolumeReport]) {
-        let copying = volumes.iter().filter(|v| v.degraded_chunks > 0 || v.leaving_replicas > 0).count();
+        let copying = volumes.iter().filter(|v| v.is_repairing()).count();
         let rate = self.node.controller.borrow().background_rate(copying);
         if self.background_rate.replace(rate) != rate {
             self.node.cores.tell_all(|| Command::BackgroundRate(rate)).await;

@@ -20,7 +20,7 @@ mod nodes;
 mod operations;
 mod own_state;
 pub mod packs;
-mod redundancy;
+pub(crate) mod redundancy;
 mod replication;
 pub mod salvage;
 pub mod schedules;

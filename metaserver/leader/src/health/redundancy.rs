@@ -9,6 +9,16 @@ use levee_proto::api::{Flaws, ServeState, VolumeRedundancy, VolumeReport};
 use levee_proto::{DiskId, NodeId, VolumeId};
 use std::collections::BTreeSet;
 
+/// Whether some of its chunks lack a quorum, or any current copy.
+pub fn is_blocked(report: &VolumeReport) -> bool {
+    report.waiting_chunks > 0 || report.degraded.iter().any(|chunk| chunk.current == 0)
+}
+
+/// The figures that change while the gateway repairs, even before it has taken the volume over.
+pub fn repair_progress(report: &VolumeReport) -> [u64; 4] {
+    [report.degraded_chunks.into(), report.waiting_chunks.into(), report.leaving_replicas.into(), report.copied_bytes]
+}
+
 impl<'a> View<'a> {
     /// The report of the volume's gateway, unless its node is down.
     pub fn report(&self, id: VolumeId) -> Option<&'a VolumeReport> {
@@ -71,6 +81,21 @@ impl<'a> View<'a> {
             unconfirmed: self.is_unconfirmed(id),
             ancestor_incomplete: false,
         }
+    }
+
+    /// Whether its gateway has taken it over, and no chunk waits for a quorum.
+    pub fn is_fully_served(&self, id: VolumeId) -> bool {
+        self.serving(id).is_some() && self.redundancy(id).waiting_chunks == 0
+    }
+
+    /// Whether its gateway vouches for all copies. A volume may be detached while some are being filled.
+    pub fn is_vouched_for(&self, id: VolumeId) -> bool {
+        self.serving(id).is_some() && self.redundancy(id).degraded_chunks == 0
+    }
+
+    /// The same, and none of them is to move.
+    pub fn is_at_rest(&self, id: VolumeId) -> bool {
+        self.serving(id).is_some_and(|report| !report.is_repairing())
     }
 
     /// The volumes with unreadable blocks that a disk's members or retired replicas may have.

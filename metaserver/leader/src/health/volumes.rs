@@ -2,6 +2,7 @@
 
 use super::condition::{Doing, condition};
 use super::packs;
+use super::redundancy::is_blocked;
 use super::view::View;
 use super::words::is_only_replicated;
 use crate::observed::damage::Damage;
@@ -35,15 +36,13 @@ pub fn derive(view: &View<'_>, at_risk: &[(VolumeId, VolumeRedundancy)], all: &m
             continue;
         };
         if !view.is_down(at.node) {
-            served(&volume.name, !at.repair, &view.name(at.node), report, &mut found);
+            served(view, &volume.name, !at.repair, at.node, report, &mut found);
             stranded.extend(is_stranded(view, report).then_some(id));
         }
     }
     for (id, damage) in view.observed.damage(view.state, view.now) {
         // A running gateway knows which copy is current, and can repair from that one alone.
-        let report = view.observed.report(view.state, id);
-        let is_served = report.is_some_and(|report| report.state == ServeState::Serving && report.waiting_chunks == 0);
-        if damage.is_blocking && !is_served {
+        if damage.is_blocking && !view.is_fully_served(id) {
             stranded.insert(id);
         } else if !stranded.contains(&id) {
             found.extend(view.state.volume(id).map(|volume| damaged(view, volume, &damage)));
@@ -257,9 +256,8 @@ fn abandoned(view: &View<'_>, node: NodeId, id: VolumeId) -> Option<Condition> {
 
 /// Whether there is something to be said of it.
 fn is_notable(report: &VolumeReport) -> bool {
-    let waits = report.full || report.waiting_chunks > 0 || report.stall.is_some() || report.detail.is_some();
-    let has_loss = report.degraded.iter().any(|chunk| chunk.current == 0);
-    report.state != ServeState::Serving || waits || has_loss
+    let waits = report.full || report.stall.is_some() || report.detail.is_some();
+    report.state != ServeState::Serving || waits || is_blocked(report)
 }
 
 fn of(name: &str, word: ConditionWord, severity: Severity, what: String) -> Condition {
@@ -267,7 +265,8 @@ fn of(name: &str, word: ConditionWord, severity: Severity, what: String) -> Cond
 }
 
 /// What a gateway reports; the first of these is what counts.
-fn served(name: &str, user: bool, gateway: &str, report: &VolumeReport, found: &mut Vec<Condition>) {
+fn served(view: &View<'_>, name: &str, user: bool, node: NodeId, report: &VolumeReport, found: &mut Vec<Condition>) {
+    let (gateway, waiting) = (&view.name(node), view.redundancy(report.volume).waiting_chunks);
     let detail = report.detail.as_ref().map(|d| format!(": {d}")).unwrap_or_default();
     let add = |word, severity, what: &str| of(name, word, severity, format!("volume {name} {what}{detail}"));
     found.extend(match report.state {
@@ -281,8 +280,8 @@ fn served(name: &str, user: bool, gateway: &str, report: &VolumeReport, found: &
                 let todo = "add disks or nodes, or delete volumes";
                 add(ConditionWord::Full, Severity::Error, "is full: its writes wait for space").doing(todo)
             });
-            let waits = (report.waiting_chunks > 0).then(|| {
-                let chunks = counted(report.waiting_chunks.into(), "chunk", "chunks");
+            let waits = (waiting > 0).then(|| {
+                let chunks = counted(waiting.into(), "chunk", "chunks");
                 let what = format!("is blocked: writes to {chunks} wait until more copies are reachable");
                 add(ConditionWord::Waiting, Severity::Error, &what)
             });

@@ -118,8 +118,7 @@ fn stage(view: &View<'_>, volume: &VolumeInfo) -> String {
 
 /// Whether a detached volume has its gateway for a replicator, and has nothing to repair.
 pub fn is_only_replicated(view: &View<'_>, id: VolumeId) -> bool {
-    let is_whole = |report: &VolumeReport| report.degraded_chunks == 0;
-    view.state.is_kept_open(id) && view.observed.report(view.state, id).is_none_or(is_whole)
+    view.state.is_kept_open(id) && (view.serving(id).is_none() || view.is_vouched_for(id))
 }
 
 /// What the gateway of an attached volume does.
@@ -128,12 +127,13 @@ pub fn gateway(view: &View<'_>, node: NodeId, report: Option<&VolumeReport>) -> 
         return "its node is down".into();
     }
     let Some(report) = report else { return "attaching".into() };
+    let VolumeRedundancy { degraded_chunks, waiting_chunks, .. } = view.redundancy(report.volume);
     match report.state {
         ServeState::Opening => "opening".into(),
         ServeState::Serving if report.stall.is_some() => "serving, stalled".into(),
         ServeState::Serving if report.full => "serving, full: writes wait".into(),
-        ServeState::Serving if report.waiting_chunks > 0 => format!("serving, {} wait", report.waiting_chunks),
-        ServeState::Serving if report.degraded_chunks > 0 => format!("serving, {} degraded", report.degraded_chunks),
+        ServeState::Serving if waiting_chunks > 0 => format!("serving, {waiting_chunks} wait"),
+        ServeState::Serving if degraded_chunks > 0 => format!("serving, {degraded_chunks} degraded"),
         ServeState::Serving => "serving".into(),
         ServeState::Closing => "closing".into(),
         ServeState::Failed => "failed".into(),

@@ -337,8 +337,7 @@ impl Observed {
 
     /// How many nodes that are up have copies to make.
     pub fn repairing_nodes(&self, now: Moment) -> usize {
-        let repairs = |v: &VolumeReport| v.degraded_chunks > 0 || v.leaving_replicas > 0;
-        let busy = |heard: &Heard| heard.volumes.values().any(repairs);
+        let busy = |heard: &Heard| heard.volumes.values().any(VolumeReport::is_repairing);
         let up = |id: NodeId| self.node_state(id, now) == NodeState::Up;
         self.nodes.iter().filter(|(id, heard)| up(**id) && busy(heard)).count()
     }

@@ -5,7 +5,7 @@ use crate::health::View;
 use crate::observed::free_space::fullest_percent;
 use levee_meta_state::limits::MAX_MOVES_PER_DISK;
 use levee_meta_state::{Command, SkipMoves, Volume};
-use levee_proto::api::{DiskState, NodeCondition, PlannedMove, ServeState};
+use levee_proto::api::{DiskState, NodeCondition, PlannedMove};
 use levee_proto::{CHUNK_SIZE, DiskId, NodeId, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -65,11 +65,11 @@ impl Passes {
 
 /// Whether the volume has all its copies, and its node works and has reported on its disks.
 fn is_ready(view: &View<'_>, (node, id): (NodeId, VolumeId)) -> bool {
-    let report = view.observed.report(view.state, id).filter(|report| report.state == ServeState::Serving);
     let is_known = |disk| {
         view.observed.disk_works(node, disk) || view.state.disk(disk).is_none_or(|d| d.state() != DiskState::InService)
     };
-    report.is_some_and(|report| report.degraded_chunks == 0 && report.leaving_replicas == 0 && !report.full)
+    view.is_at_rest(id)
+        && view.serving(id).is_some_and(|report| !report.full)
         && view.is_up(node)
         && view.condition_of(node).0 == NodeCondition::Fine
         && view.state.node(node).is_some_and(|node| node.disks.iter().copied().all(is_known))

@@ -82,8 +82,7 @@ fn repairs(view: &View<'_>) -> BTreeSet<VolumeId> {
     ids.extend(open().filter(|id| state.volume(*id).is_some_and(|volume| state.awaits_gateway(volume))));
 
     // The census can lag behind a gateway.
-    let is_done = |id| view.serving(id).is_some_and(|it| it.degraded_chunks == 0 && it.leaving_replicas == 0);
-    let replaced = census.all().filter(|(id, it)| it.needs_gateway && !is_done(*id)).map(|(id, _)| id);
+    let replaced = census.all().filter(|(id, it)| it.needs_gateway && !view.is_at_rest(*id)).map(|(id, _)| id);
     let damaged = damage.iter().filter(|(_, damage)| !damage.is_blocking).map(|(id, _)| *id);
     let others = replaced.chain(damaged).chain(state.moving_volumes());
     ids.extend(others.filter(|id| view.may_replace_copies(*id)));
@@ -92,9 +91,8 @@ fn repairs(view: &View<'_>) -> BTreeSet<VolumeId> {
 
 fn can_mend_flaws(view: &View<'_>, id: VolumeId) -> bool {
     // Nothing would reopen a volume whose flaws are not recorded.
-    if let Some(report) = view.serving(id).filter(|report| report.findings.is_none() || !view.state.records_findings())
-    {
-        return report.degraded_chunks > 0 || report.leaving_replicas > 0;
+    if view.serving(id).is_some_and(|report| report.findings.is_none() || !view.state.records_findings()) {
+        return !view.is_at_rest(id);
     }
     let (flaws, reachable) = (view.flaws(id), &view.observed.census.disks.reachable);
     flaws.is_unfinished || (!flaws.behind.is_disjoint(reachable) && !mutant!("detached copies do not catch up"))

@@ -2,15 +2,15 @@
 
 use crate::Moment;
 use crate::health::View;
+use crate::health::redundancy::repair_progress;
 use crate::limits::REPAIR_STALL;
 use crate::observed::reports::one_line;
 use levee_meta_state::{Command, EndSalvage};
-use levee_proto::api::{AttachmentId, MemberReport, ServeState, VolumeReport};
+use levee_proto::api::{AttachmentId, MemberReport, VolumeReport};
 use levee_proto::{NodeId, VolumeId};
 use std::collections::BTreeMap;
 
-/// Waiting chunks, copies to replace, and bytes copied.
-type Progress = Option<(u32, u32, u64)>;
+type Progress = Option<[u64; 4]>;
 
 /// By attachment: the progress of each salvage, and when it last changed.
 #[derive(Default)]
@@ -25,11 +25,11 @@ impl Salvages {
         let before = std::mem::take(&mut self.0);
         for (volume, at) in view.state.repairs().filter(|(id, _)| is_running(view, *id)) {
             let report = view.observed.report(view.state, volume);
-            let progress = report.map(|r| (r.waiting_chunks, r.leaving_replicas, r.copied_bytes));
+            let progress = report.map(repair_progress);
             let moved = before.get(&at.id).filter(|(last, _)| *last == progress).map_or(view.now, |(_, at)| *at);
             self.0.insert(at.id, (progress, moved));
             let of = AttachmentId { volume, attachment: at.id };
-            if report.is_some_and(|report| has_succeeded(view, volume, report)) {
+            if has_succeeded(view, volume) {
                 commands.push(EndSalvage { of, blocker: None }.into());
             } else if view.is_down(at.node) || view.now.saturating_duration_since(moved) >= REPAIR_STALL {
                 commands.push(EndSalvage { of, blocker: Some(one_line(&blocker(view, at.node, report))) }.into());
@@ -39,9 +39,9 @@ impl Salvages {
 }
 
 /// Whether all chunks are served, and the next gateway will find a quorum without the consent.
-fn has_succeeded(view: &View<'_>, id: VolumeId, report: &VolumeReport) -> bool {
+fn has_succeeded(view: &View<'_>, id: VolumeId) -> bool {
     let has_quorum = || view.state.volume(id).is_some_and(|volume| !view.state.has_lost_quorum(volume));
-    report.state == ServeState::Serving && report.waiting_chunks == 0 && has_quorum()
+    view.is_fully_served(id) && has_quorum()
 }
 
 fn blocker(view: &View<'_>, gateway: NodeId, report: Option<&VolumeReport>) -> String {

@@ -8,6 +8,7 @@ use super::needs::Need;
 use super::salvages;
 use crate::Moment;
 use crate::health::View;
+use crate::health::redundancy::repair_progress;
 use crate::limits::{CONFIRM_WAIT, MAX_DOUBLINGS, REPAIR_REST, REPAIR_SETTLED, REPAIR_STALL, STALL_MEMORY};
 use levee_meta_state::{AttachRepair, Command, DetachRepair, SuspendForRepair, VolumeAttachment};
 use levee_probe::mutant;
@@ -42,11 +43,10 @@ struct Closed {
 }
 
 /// The figures that change while a gateway works.
-type Progress = (ServeState, [u64; 5]);
+type Progress = (ServeState, [u64; 4], [u64; 2]);
 
 fn progress(it: &VolumeReport) -> Progress {
-    let (degraded, leaving) = (it.degraded_chunks.into(), it.leaving_replicas.into());
-    (it.state, [degraded, leaving, it.copied_bytes, it.versions_progress, it.scrubbed_blocks])
+    (it.state, repair_progress(it), [it.versions_progress, it.scrubbed_blocks])
 }
 
 /// The node of the user whose attachment has given way to a repair.

@@ -54,7 +54,7 @@ impl Changes {
         for id in others.into_iter().chain(active) {
             let Some(change) = change_of(id) else { continue };
             let has_gateway = !is_detached(id) || detached.contains(&id) || detached.len() < MAX_DETACHED;
-            let is_whole = is_whole(view, id);
+            let is_whole = view.is_vouched_for(id);
             let may_move = !must_wait && (is_whole || !view.has_gateway(id)) && has_gateway;
             let targets = destinations.targets(&planned, may_move);
             let new = || Watched { started_ms: change.started_ms, ..Watched::default() };
@@ -93,9 +93,4 @@ impl Watched {
             StorageStatus::Done => has_settled,
         }
     }
-}
-
-/// Whether a gateway reports that all copies are up to date. A volume may be detached while some are being filled.
-fn is_whole(view: &View<'_>, id: VolumeId) -> bool {
-    view.serving(id).is_some_and(|report| report.degraded_chunks == 0)
 }
