@@ -69,7 +69,7 @@ fn a_takeover_without_a_source_opens_the_volume_and_reports_the_chunk() {
         let (next, _) = world.attach();
         within(&world, "the other chunks", next.ready()).await.unwrap();
         let found = flaws(&next);
-        assert_eq!((found.waiting_chunks, found.damaged.len(), found.behind.len()), (1, 1, 1));
+        assert_eq!((found.undecided_chunks, found.damaged.len(), found.behind.len()), (1, 1, 1));
 
         world.start(N4).await;
         until(&world, "the repair", || flaws(&next).is_empty()).await;

@@ -19,6 +19,7 @@ mod grow;
 mod large;
 mod lost_blocks;
 mod lost_pages;
+mod lost_writes;
 mod mirrors;
 mod moves;
 mod new_chunks;

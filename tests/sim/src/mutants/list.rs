@@ -306,6 +306,7 @@ pub const FOUND_BY_TEST: &[(&str, &str)] = &[
         "bad_sectors::a_takeover_gives_up_no_block_whose_holder_did_not_respond_to_the_retry",
     ),
     ("a torn tail is taken for whole", "store::tests::tail::a_tail_cut_anywhere_is_old_or_new"),
+    ("a late copy adopts a different digest", "lost_writes::a_late_copy_does_not_adopt_a_hole_below_the_commit_point"),
     ("a recovered state trusts its write quorums", "quorums::after_a_recovery_a_takeover_needs_both_copies"),
     (
         "old writes count as being on the new min_copies",

@@ -3,7 +3,8 @@
 use super::World;
 use levee_core::store;
 use levee_core::store::survey::{Kind, survey};
-use levee_proto::{BLOCKS_PER_CHUNK, NodeId};
+use levee_proto::wire::{BlockEntry, Scope};
+use levee_proto::{BLOCKS_PER_CHUNK, ChunkId, Epoch, NodeId, Version};
 
 impl World {
     /// Restarts a node with an index that may take no memory.
@@ -25,6 +26,13 @@ impl World {
         }
         self.kill(node);
         self.start(node).await;
+    }
+
+    /// The node's replica of the first chunk forgets a block, and keeps its commit point.
+    pub async fn drop_entry(&self, node: NodeId, block: u32) {
+        let shard = self.0.nodes.borrow()[&node].shards[usize::from(super::core_of(ChunkId(1)))].clone();
+        let absent = BlockEntry { version: Version::FIRST, ..BlockEntry::absent(block) };
+        shard.repair(ChunkId(1), Epoch::MAX, Scope::Named, vec![absent], Default::default()).await.unwrap();
     }
 
     /// Flips a bit in each stored page.
