@@ -31,6 +31,7 @@ mod shards;
 mod space;
 mod states;
 mod storage;
+mod trash;
 
 const DOWN: Duration = Duration::from_secs(3);
 const POLICY: Policy = Policy { down_after: DOWN, after: Duration::from_secs(600), rate: None };

@@ -20,7 +20,7 @@ pub(crate) mod scheduler;
 pub mod schedules;
 mod stalled_moves;
 pub(crate) mod storage_changes;
-mod trash;
+pub(crate) mod trash;
 
 use crate::Moment;
 use crate::health::{ClockStatus, View, count_copies};

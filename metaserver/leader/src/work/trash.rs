@@ -1,5 +1,7 @@
 //! Purges volumes from the trash: when their retention ends, and earlier when their space is needed.
 //!
+//! A project's trash gives way only to its own volumes. Otherwise a tenant could end another's undo just by writing.
+//!
 //! The meta servers do not know how much a purge frees, since copies are thin. So an early purge goes in rounds. The
 //! first takes the oldest volume that has copies on the disks concerned, and each further one as many copies as all
 //! before it. Waiting guests get space after a few rounds, at the price of up to twice as many copies as were needed.
@@ -10,7 +12,7 @@ use crate::limits::{TRASH_NOTICE, TRASH_PATIENCE, TRASH_PAUSE, TRASH_URGENT_NOTI
 use crate::observed::reports::Demand;
 use crate::observed::{free_space, fullness};
 use levee_meta_state::{Command, Disk, EvictTrash, Eviction, Note, Volume};
-use levee_proto::api::{CapacityLevel, DiskState, EventKind, Severity};
+use levee_proto::api::{CapacityLevel, DEFAULT_PROJECT, DiskState, EventKind, Scope, Severity};
 use levee_proto::{DiskId, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -49,14 +51,21 @@ impl Trash {
         let expired = evict(view, view.state.expired_trash(view.now_ms), Eviction::Expired);
         let expired = expired.filter(|_| view.clock.allows_expiry());
         commands.extend(expired.or_else(|| evict(view, view.state.surplus_trash(), Eviction::TooMany)));
-        match shortage(view) {
-            Some((disks, notice)) => commands.extend(self.make_room(view, &disks, notice)),
+        let (lacking, notice) = shortage(view);
+        match lacking.iter().find(|(project, disks)| view.state.trash_on(project, disks, 1).1 > 0) {
+            Some((project, disks)) => commands.extend(self.make_room(view, project, disks, notice)),
             None => self.round = None,
         }
     }
 
     /// The warning or the purge that is due.
-    fn make_room(&mut self, view: &View<'_>, disks: &BTreeSet<DiskId>, notice: Duration) -> Option<Command> {
+    fn make_room(
+        &mut self,
+        view: &View<'_>,
+        project: &str,
+        disks: &BTreeSet<DiskId>,
+        notice: Duration,
+    ) -> Option<Command> {
         let (now, passed) = (view.now, |since: Moment| view.now.saturating_duration_since(since));
         self.round.take_if(|round| round.notice != notice);
         let round = self.round.get_or_insert(Round::new(now, 0, notice));
@@ -73,7 +82,7 @@ impl Trash {
         if passed(*warned) < notice || passed(round.settled) < TRASH_PAUSE {
             return None;
         }
-        let (ids, copies) = view.state.trash_on(disks, round.purged.max(1));
+        let (ids, copies) = view.state.trash_on(project, disks, round.purged.max(1));
         *round = Round::new(now, round.purged + copies, notice);
         evict(view, ids, Eviction::NoSpace)
     }
@@ -96,36 +105,42 @@ fn evict(view: &View<'_>, ids: Vec<VolumeId>, why: Eviction) -> Option<Command> 
 
 fn warning(notice: Duration) -> Command {
     let text = format!(
-        "has to make room: in {} s, deleted volumes are purged as needed, oldest first; add disks, or \
-         undelete those that you want to keep",
+        "has to make room: in {} s, deleted volumes of the projects that lack space are purged as needed, oldest \
+         first; add disks, or undelete those that you want to keep",
         notice.as_secs()
     );
     tracing::warn!("the trash {text}");
     Command::Note(vec![Note { kind: EventKind::Capacity, severity: Severity::Warning, subject: "trash".into(), text }])
 }
 
-/// The disks on which space is lacking, and how long that can wait.
-fn shortage(view: &View<'_>) -> Option<(BTreeSet<DiskId>, Duration)> {
+/// The disks on which each project lacks space, and how long that can wait.
+fn shortage<'a>(view: &View<'a>) -> (BTreeMap<&'a str, BTreeSet<DiskId>>, Duration) {
     let View { state, observed, .. } = *view;
     let full = observed.full_disks(state);
     // Thousands of volumes may wait, but they differ in few ways.
     let unmet = observed.unmet.keys().filter_map(|(id, demand)| {
         let volume = state.volume(*id)?;
-        Some(((volume.class, if *demand == Demand::Repair { volume.copies } else { volume.min_copies }), volume))
+        let nodes = if *demand == Demand::Repair { volume.copies } else { volume.min_copies };
+        Some(((volume.owner(), volume.class, nodes), volume))
     });
-    let mut disks = BTreeSet::new();
-    for ((_, nodes), volume) in unmet.collect::<BTreeMap<_, _>>() {
-        disks.extend(without_places(view, volume, nodes, &full));
+    let mut lacking = BTreeMap::<_, BTreeSet<DiskId>>::new();
+    for ((project, _, nodes), volume) in unmet.collect::<BTreeMap<_, _>>() {
+        lacking.entry(project).or_default().extend(without_places(view, volume, nodes, &full));
     }
     let starved = observed.notable(state, |report| report.full).filter_map(|(id, _)| state.volume(id));
     for volume in starved.filter(|volume| volume.user().is_some_and(|user| view.is_up(user.node))) {
-        disks.extend(fullness::blocking_disks(volume, &full));
+        lacking.entry(volume.owner()).or_default().extend(fullness::blocking_disks(volume, &full));
     }
-    if !disks.is_empty() {
-        return Some((disks, TRASH_URGENT_NOTICE));
+    lacking.retain(|_, disks| !disks.is_empty());
+    if !lacking.is_empty() {
+        return (lacking, TRASH_URGENT_NOTICE);
     }
-    let is_full = fullness::info(state, observed).level == CapacityLevel::Full;
-    is_full.then(|| (usable(view).map(|(id, _)| id).collect(), TRASH_NOTICE))
+    // Nobody waits, so it is not known which of several projects has filled the cluster.
+    let is_alone = || state.projects_in(Scope(None), "", view.now_ms).all(|project| project.name == DEFAULT_PROJECT);
+    if fullness::info(state, observed).level == CapacityLevel::Full && is_alone() {
+        lacking.insert(DEFAULT_PROJECT, usable(view).map(|(id, _)| id).collect());
+    }
+    (lacking, TRASH_NOTICE)
 }
 
 /// The disks that cannot take a group of the volume's chunks; none if fewer than `nodes` could take copies anyway.

@@ -1,8 +1,8 @@
 //! Which volumes in the trash have to go before their time.
 
 use crate::limits::MAX_TRASH;
-use crate::machine::{Parent, State, Volume, promised};
-use levee_proto::api::{MAX_PURGED, Resource, SnapshotState};
+use crate::machine::{Parent, State, Volume};
+use levee_proto::api::{MAX_PURGED, SnapshotState};
 use levee_proto::{DiskId, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,23 +14,9 @@ impl State {
 
     /// Those that may go early. One that was in the trash at a recovery may have been undeleted in the part of the log
     /// that is lost, so it stays for its whole retention.
-    fn evictable(&self) -> impl DoubleEndedIterator<Item = (VolumeId, &Volume)> {
+    fn evictable(&self) -> impl Iterator<Item = (VolumeId, &Volume)> {
         let since = (self.tables.recovery.generation, VolumeId(0));
         self.index.trash.range(since..).map(|(_, id)| (*id, &self.tables.volumes[id]))
-    }
-
-    /// Oldest first, but before all others what a project has in the trash beyond its quota of provisioned bytes.
-    /// Otherwise it could push out the volumes of others by creating and deleting its own.
-    fn eviction_order(&self) -> Vec<(VolumeId, &Volume)> {
-        let mut kept: BTreeMap<&str, u128> = BTreeMap::new();
-        let (beyond, within): (Vec<_>, Vec<_>) = self.evictable().rev().partition(|&(_, volume)| {
-            let sum = kept.entry(volume.owner()).or_default();
-            *sum += promised(volume.size, volume.copies);
-            let quota =
-                self.project(volume.owner()).and_then(|project| project.quotas.get(&Resource::ProvisionedBytes));
-            quota.is_some_and(|quota| *sum > u128::from(*quota))
-        });
-        within.into_iter().chain(beyond).rev().collect()
     }
 
     /// The volumes beyond [`MAX_TRASH`]: the oldest of the project that has most, so that no project can push the
@@ -45,16 +31,16 @@ impl State {
         projects.into_values().max_by_key(Vec::len).into_iter().flatten().take(surplus.min(MAX_PURGED)).collect()
     }
 
-    /// The oldest volumes that together keep `wanted` copies on these disks, and how many they keep. Volumes that keep
-    /// nothing there are spared.
-    pub fn trash_on(&self, disks: &BTreeSet<DiskId>, wanted: usize) -> (Vec<VolumeId>, usize) {
+    /// The project's oldest volumes that together keep `wanted` copies on these disks, and how many they keep. Volumes
+    /// that keep nothing there are spared.
+    pub fn trash_on(&self, project: &str, disks: &BTreeSet<DiskId>, wanted: usize) -> (Vec<VolumeId>, usize) {
         let mut clones: BTreeMap<Parent, u64> = BTreeMap::new();
         self.trash().filter_map(|(_, volume)| volume.parent).for_each(|parent| *clones.entry(parent).or_default() += 1);
         // For each parent: how many clones are left, and what goes with the last of them.
         let mut parents: BTreeMap<Parent, (u64, usize)> =
             clones.into_iter().map(|(parent, count)| (parent, (count, self.kept_by(parent, count, disks)))).collect();
         let (mut chosen, mut copies) = (Vec::new(), 0);
-        for (id, volume) in self.eviction_order() {
+        for (id, volume) in self.evictable().filter(|(_, volume)| volume.owner() == project) {
             if copies >= wanted || chosen.len() == MAX_PURGED {
                 break;
             }

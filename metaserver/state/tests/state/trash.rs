@@ -104,10 +104,10 @@ fn only_volumes_that_keep_space_give_way() {
     state.apply(&DeleteSnapshot(at("golden@s"))).unwrap();
     state.apply(&DeleteVolume { name: "golden".into() }).unwrap();
     let [_, first] = ["empty", "c-2"].map(|name| trash(&mut state, name));
-    assert_eq!(state.trash_on(&[DiskId(1)].into(), 1), (vec![], 0), "the parent has another clone");
+    assert_eq!(state.trash_on(DEFAULT_PROJECT, &[DiskId(1)].into(), 1), (vec![], 0), "the parent has another clone");
     let second = trash(&mut state, "c-1");
-    assert_eq!(state.trash_on(&[DiskId(1)].into(), 1), (vec![first, second], 2));
-    assert_eq!(state.trash_on(&[DiskId(9)].into(), 1), (vec![], 0));
+    assert_eq!(state.trash_on(DEFAULT_PROJECT, &[DiskId(1)].into(), 1), (vec![first, second], 2));
+    assert_eq!(state.trash_on(DEFAULT_PROJECT, &[DiskId(9)].into(), 1), (vec![], 0));
 }
 
 #[test]
@@ -204,9 +204,9 @@ fn what_was_in_the_trash_at_a_recovery_is_not_purged_early() {
     state.apply(&DeleteSnapshot(at("golden@s"))).unwrap();
     let id = trash(&mut state, "golden");
     let disks = state.disks().map(|(id, _)| id).collect();
-    assert_eq!(state.trash_on(&disks, 1).0, [id]);
+    assert_eq!(state.trash_on(DEFAULT_PROJECT, &disks, 1).0, [id]);
     state.apply(&Recover { at_ms: state.clock_ms() + DAY }).unwrap();
-    assert_eq!(state.trash_on(&disks, 1).0, []);
+    assert_eq!(state.trash_on(DEFAULT_PROJECT, &disks, 1).0, []);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 pub enum Trash {
     /// List the deleted volumes that can still be brought back, oldest first
     #[command(after_help = "\
-A volume is purged when it expires, or earlier if its space is needed. USED is as in `levee volume list`.
+A volume is purged when it expires, or earlier if its project needs the space. USED is as in `levee volume list`.
 
 Examples:
   levee trash list

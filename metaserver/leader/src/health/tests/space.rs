@@ -5,7 +5,7 @@ use crate::observed::free_space::for_placement;
 use crate::observed::reports::Demand;
 
 impl Scene {
-    fn fill(&mut self, node: u32, used: u64, complete_copies: u64, fullest_shard_percent: u8) {
+    pub(super) fn fill(&mut self, node: u32, used: u64, complete_copies: u64, fullest_shard_percent: u8) {
         let disk = &mut self.beats.get_mut(&node).unwrap().disks[0];
         (disk.used, disk.fill) = (used, Some(DiskFill { complete_copies, fullest_shard_percent }));
         self.pass(Duration::from_millis(500));
