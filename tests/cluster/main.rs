@@ -5,6 +5,7 @@ mod allocations;
 mod backup_faults;
 mod backups;
 mod bit_rot;
+mod bulk_writers;
 mod clones;
 mod cluster;
 mod cores;

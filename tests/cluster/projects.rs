@@ -36,6 +36,7 @@ fn a_project_works_by_plain_names_and_is_metered() {
     billed(1);
     assert_eq!(refused("snapshot create v@s"), "over-quota");
     // Writes go on above the quota, and the next leader books them.
+    std::fs::write(cluster.dir.join("in.raw"), vec![8; MIB]).unwrap();
     user("volume import DIR/in.raw v --overwrite");
     cluster.kill(&format!("meta-{}", cluster.status()["leader"]));
     billed(2);

@@ -112,7 +112,7 @@ mod tests {
     fn answer(told: &mut Told, news: News, now: Instant, tell_all: bool) -> bool {
         let News { only_news, volumes, gone } = news;
         let beat = Heartbeat { only_news, volumes, gone, ..Heartbeat::default() };
-        told.answered(beat, &HeartbeatAck { revision: 1, tell_all, shares: vec![] }, now)
+        told.answered(beat, &HeartbeatAck { revision: 1, tell_all, shares: vec![], space: None }, now)
     }
 
     /// The one heartbeat that there is to be.

@@ -7,8 +7,8 @@ use levee_core::control::{Holdings, Leaving};
 use levee_core::store::{LargestIds, Superblock};
 use levee_proto::api::{
     AttachIntent, DataMap, DiffEvent, DiffVolume, Findings, IoShare, IoTotals, LinkReport, LinkTest, OpenedVolume,
-    PeerInfo, ReplicaRef, ReplicaSize, ScrubEvent, StandbyIntent, UsageEvent, VerifyEvent, VolumeEra, VolumeLatency,
-    VolumeVersions,
+    PeerInfo, ReplicaRef, ReplicaSize, ScrubEvent, SpaceGrant, StandbyIntent, UsageEvent, VerifyEvent, VolumeEra,
+    VolumeLatency, VolumeVersions,
 };
 use levee_proto::{ChunkId, DiskId, NodeId, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -101,6 +101,8 @@ pub enum Command {
     Leave(Arc<Leaving>),
     /// Background work allowed to each volume, bytes per second; `None`: no limit.
     BackgroundRate(Option<u64>),
+    /// What flattening and lazy restores may write, for the volumes of all cores; `None`: no limit.
+    Space(Option<Arc<[SpaceGrant]>>),
     /// The shares of common I/O limits, for the volumes of all cores.
     Shares(Arc<Vec<IoShare>>),
     Report {

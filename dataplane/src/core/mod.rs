@@ -111,6 +111,7 @@ impl Core {
             Command::EnableFormat(version) => self.if_joined(|joined| joined.replicas.enable_format(version)),
             Command::Leave(leaving) => self.change_background(|b| b.leaving = leaving),
             Command::BackgroundRate(rate) => self.change_background(|b| b.rate = rate),
+            Command::Space(space) => self.change_background(|b| b.space = space),
             Command::Shares(shares) => self.set_shares(&shares),
             Command::Open { volume, want, serve, done } => {
                 let _ = done.send(self.open(*volume, &want, serve)).await;

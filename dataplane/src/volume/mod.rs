@@ -15,7 +15,8 @@ use levee_core::control::Leaving;
 use levee_core::gateway::{Gateway, GatewayReport, Options, Stopped};
 use levee_proto::api::{
     AttachIntent, Claimed, Findings, FrontEndReport, IoDemand, IoRates, IoShare, IoTotals, MemberReport, OpenedVolume,
-    REPOSITORY_FAILS, STALLED_MS, ServeState, StallReport, VolumeLoad, VolumeReport, VolumeVersions, owner_of,
+    REPOSITORY_FAILS, STALLED_MS, ServeState, SpaceGrant, StallReport, VolumeLoad, VolumeReport, VolumeVersions,
+    owner_of,
 };
 use levee_proto::wire::Reply;
 use levee_proto::{NodeId, VolumeId};
@@ -42,6 +43,8 @@ pub struct Background {
     pub leaving: Arc<Leaving>,
     /// Bytes per second that one volume may copy; `None`: no limit.
     pub rate: Option<u64>,
+    /// As in [`levee_proto::api::HeartbeatAck::space`].
+    pub space: Option<Arc<[SpaceGrant]>>,
 }
 
 /// Those of one core.
@@ -342,6 +345,8 @@ impl Volume {
     pub fn set_background(&self, background: &Background) {
         background.leaving.tell(self.0.id, &self.0.gateway);
         self.0.gateway.set_background_rate(background.rate);
+        let own = |all: &[SpaceGrant]| all.iter().find(|grant| grant.volume == self.0.id).map_or(0, |it| it.bytes);
+        self.0.gateway.grant_space(background.space.as_deref().map(own));
     }
 
     /// Follows the volume's versions, as the meta server tells them now, and its size: the guest hears of a larger one.

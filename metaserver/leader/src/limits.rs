@@ -76,6 +76,18 @@ pub const MAX_DOUBLINGS: u32 = 4;
 /// A move that is under way for so long gets nowhere.
 pub const MOVE_STALL: Duration = Duration::from_secs(1800);
 
+/// Bulk writers that add data stop so many points below the usage at which guests get no new chunks.
+pub const BULK_MARGIN_PERCENT: u8 = 5;
+/// No bulk writer fills a disk further, whatever the cluster's limits are.
+pub const HIGHEST_BULK_PERCENT: u8 = 98;
+/// The bounds of one grant to a bulk writer, in bytes. The smallest is one of its requests.
+pub const MIN_GRANT: u64 = 1 << 20;
+pub const MAX_GRANT: u64 = 4 << 30;
+/// How long a grant counts as used: for its use, and for a heartbeat that shows the data.
+pub const GRANT_LIFE: Duration = Duration::from_millis(3 * levee_proto::api::SPACE_GRANT_MS);
+/// Grants within this time are remembered as one.
+pub const GRANT_SLOT: Duration = Duration::from_millis(100);
+
 /// Time between the warning and the first early purge from the trash, while writes or repairs wait for space.
 pub const TRASH_URGENT_NOTICE: Duration = Duration::from_secs(5);
 /// The same while the cluster only counts as full.

@@ -59,7 +59,7 @@ pub async fn create_clones(call: Call, Body(request): Body<CreateClones>) -> Res
 
 /// Earlier restores of the same content of which nodes report trouble.
 async fn restore_reports(call: &Call, source: &RestoreSource) -> Result<RestoreReports, Error> {
-    let has_earlier = |state: &State| state.backups_of(source).next().is_some();
+    let has_earlier = |state: &State| state.backups_of(&source.content).next().is_some();
     if !call.read_current(has_earlier).await? {
         return Ok(RestoreReports::default());
     }
@@ -69,7 +69,7 @@ async fn restore_reports(call: &Call, source: &RestoreSource) -> Result<RestoreR
     Ok(health::with_view(call, |view| {
         let (state, damage) = (view.state, view.observed.damage(view.state, view.now));
         let detail = |id| view.observed.report(state, id).and_then(|report| report.detail.as_deref());
-        let backups = || state.backups_of(source);
+        let backups = || state.backups_of(&source.content);
         RestoreReports {
             damaged: backups().filter(|id| damage.contains_key(id) || view.redundancy(*id).lost).collect(),
             stuck: backups().filter(|id| detail(*id).is_some_and(|text| text.contains(REPOSITORY_FAILS))).collect(),

@@ -8,6 +8,7 @@ use crate::leader::data_keys;
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::response::{IntoResponse, Response};
 use levee_leader::Moment;
+use levee_leader::observed::bulk::{self, Bulk};
 use levee_leader::observed::free_space;
 use levee_leader::observed::reports::{Demand, Observed};
 use levee_meta_state::{Change, Command, OnVolume, Placing, State, lacks_room};
@@ -88,10 +89,12 @@ impl<R> Gateway<R> {
     }
 
     /// The same where copies may be placed, on these nodes. The trash gives way if there is no room for them.
+    /// `kind`: that of a bulk writer.
     async fn ask_for_places(
         self,
         nodes: impl Fn(&Observed, &State, Moment) -> BTreeSet<NodeId>,
         demand: Demand,
+        kind: Option<Bulk>,
         refusal: fn(&<Placing<R> as Change>::Answer) -> Option<&str>,
     ) -> Result<Answer<<Placing<R> as Change>::Answer>, Error>
     where
@@ -103,7 +106,8 @@ impl<R> Gateway<R> {
             if let Some(volume) = calling.volume.and_then(|id| state.volume(id)) {
                 nodes = seen.reachable(nodes, state, volume, now);
             }
-            (nodes, seen.full_disks(state), Some(free_space::for_placement(state, seen, demand, now)))
+            let full = kind.map_or_else(|| seen.full_disks(state), |kind| bulk::closed_disks(state, seen, kind));
+            (nodes, full, Some(free_space::for_placement(state, seen, demand, now)))
         });
         let outcome = calling.propose(&mut call, Placing { name, request, alive, full, space }).await;
         let is_unmet = match &outcome {
@@ -134,7 +138,7 @@ pub async fn open(call: Call, gateway: Gateway<OpenVolume>) -> Result<Answer<Ope
     params(("name" = String, Path, description = "The volume"), Calling),
     responses((status = 200, body = AllocatedChunks)))]
 pub async fn allocate(gateway: Gateway<AllocateChunks>) -> Result<Answer<AllocatedChunks>, Error> {
-    gateway.ask_for_places(Observed::alive, Demand::NewChunks, |_| None).await
+    gateway.ask_for_places(Observed::alive, Demand::NewChunks, None, |_| None).await
 }
 
 /// Change the replica sets of chunks
@@ -143,7 +147,7 @@ pub async fn allocate(gateway: Gateway<AllocateChunks>) -> Result<Answer<Allocat
     params(("name" = String, Path, description = "The volume"), Calling),
     responses((status = 200, body = ChangedReplicas)))]
 pub async fn change_replicas(gateway: Gateway<ChangeReplicas>) -> Result<Answer<ChangedReplicas>, Error> {
-    gateway.ask_for_places(Observed::best, Demand::Repair, |changed| changed.refused.as_deref()).await
+    gateway.ask_for_places(Observed::best, Demand::Repair, None, |changed| changed.refused.as_deref()).await
 }
 
 /// Reserve or commit fragments of a pack
@@ -152,8 +156,9 @@ pub async fn change_replicas(gateway: Gateway<ChangeReplicas>) -> Result<Answer<
     params(("name" = String, Path, description = "The volume"), Calling),
     responses((status = 200, body = ChangedPack)))]
 pub async fn change_pack(gateway: Gateway<ChangePack>) -> Result<Answer<ChangedPack>, Error> {
+    let kind = matches!(gateway.request.step, PackStep::Begin { .. }).then_some(Bulk::Replacing);
     // Packing is optional, so the trash does not give way to it.
-    gateway.ask_for_places(Observed::best, Demand::Repair, |_| None).await
+    gateway.ask_for_places(Observed::best, Demand::Repair, kind, |_| None).await
 }
 
 /// Get the versions of a volume

@@ -6,6 +6,7 @@ use super::recovery;
 use crate::args::parse_url;
 use crate::error::Error;
 use crate::health;
+use levee_leader::observed::bulk;
 use levee_leader::observed::reports::Observed;
 use levee_leader::observed::successor;
 use levee_meta_state::limits::MAX_DELETES;
@@ -188,7 +189,8 @@ pub async fn heartbeat(
         call.propose(ConfirmDeleted { node, replicas: deleted }).await?;
     }
     let revision = call.replicated.read(|state| state.intent_revision(node)).ok_or_else(|| no_node(node))?;
-    Ok(Answer(HeartbeatAck { revision, tell_all: !is_enough, shares }))
+    let space = call.observed_state(|state, observed, now| bulk::gateway_grants(state, observed, node, now));
+    Ok(Answer(HeartbeatAck { revision, tell_all: !is_enough, shares, space }))
 }
 
 /// The shares of common I/O limits for the volumes that a node serves.

@@ -56,6 +56,7 @@ pub fn documented() -> Registry {
 fn of_cluster(registry: &mut Registry) {
     declare! { registry;
         capacity::show            User(Viewer),       Closed,     Leader,    Ordinary;
+        capacity::check           User(Operator),     Reduced,    Leader,    Routine;
         capacity::set_limits      User(Admin),        Closed,     Leader,    Ordinary;
         cluster::cluster          UserOrNode(Viewer), Reduced,    AnyMember, Ordinary;
         events::events            User(Viewer),       Names(&[]), Leader,    Ordinary;
@@ -99,6 +100,7 @@ fn of_nodes(registry: &mut Registry) {
 fn of_volumes(registry: &mut Registry) {
     declare! { registry;
         batches::create_volumes User(Operator), Names(&["volumes/*/name"]),      Leader, Ordinary;
+        capacity::grant         User(Operator), Names(&[]),                      Leader, Routine;
         claims::resume          User(Operator), Names(&[]),                      Leader, Ordinary;
         cold::set_type          User(Admin),    Closed,                          Leader, Ordinary;
         cold::set_volume        User(Operator), Names(&[]),                      Leader, Ordinary;

@@ -1,6 +1,7 @@
 //! Volumes: their life, where they are attached, and what their gateways ask for.
 
 use super::call::Call;
+use super::capacity;
 use super::claims;
 use super::extract::{Answer, Body, Created, ForVolume, Paging, Path, Query, page};
 use super::keys;
@@ -402,6 +403,7 @@ pub async fn resize(
 #[utoipa::path(post, path = "/v1/volumes/{name}/flatten", tag = "volumes", operation_id = "flatten_volume",
     params(("name" = String, Path, description = "The volume")), responses((status = 200, body = VolumeInfo)))]
 pub async fn flatten(call: Call, Path(name): Path<String>) -> Result<Answer<VolumeInfo>, Error> {
+    capacity::check_flatten(&call, &name).await?;
     change(&call, Flatten { name }).await
 }
 

@@ -8,6 +8,7 @@ use super::daemons::sizes_at;
 use crate::app::App;
 use crate::clock::now_ms;
 use crate::limits::{DEFAULT_TOLERANCE, DISKS_LOOK, DISKS_WAIT, MAX_PLAN, SIZES_WAIT};
+use levee_leader::observed::bulk::{self, Bulk};
 use levee_leader::observed::reports::Observed;
 use levee_meta_state::{Bounds, Change, State, Subject, Surroundings, Weights};
 use levee_proto::api::*;
@@ -61,7 +62,8 @@ pub async fn plan_of(app: &App, request: RebalanceRequest, subject: Subject) -> 
     let bounds = Bounds { goal: request.goal, tolerance_percent, max_bytes, max_moves: MAX_PLAN };
     wait_for_disks(app).await;
     let (bytes, load) = (sizes(app).await, loads(app));
-    let weights = Weights { around: surroundings(app), bytes, load };
+    let full = app.observed_state(|state, observed, _| bulk::closed_disks(state, observed, Bulk::Growing));
+    let weights = Weights { around: Surroundings { full, ..surroundings(app) }, bytes, load };
     let frozen = app.replicated.read(State::freeze);
     let mut plan = apart(move || frozen.plan_rebalance_of(subject, &weights, bounds)).await?;
     plan.seconds = seconds(app, plan.bytes);
@@ -70,10 +72,11 @@ pub async fn plan_of(app: &App, request: RebalanceRequest, subject: Subject) -> 
 
 /// Refuses a change of class or copies that the disks cannot satisfy.
 pub async fn check_storage_room(app: &App, command: &(impl Change + Clone + Send + 'static)) -> Result<(), Problem> {
+    let percent = app.replicated.read(|state| bulk::limit_percent(state, Bulk::Optional));
     let check = |bytes| {
         let weights = Weights { around: surroundings(app), bytes, load: BTreeMap::new() };
         let (frozen, command) = (app.replicated.read(State::freeze), command.clone());
-        apart(move || frozen.check_storage_room(&command, &weights))
+        apart(move || frozen.check_storage_room(&command, &weights, percent))
     };
     wait_for_disks(app).await;
     // Listing the sizes of all copies is slow, and unnecessary if whole chunks fit.

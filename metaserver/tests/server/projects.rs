@@ -89,6 +89,8 @@ fn body_of(operation: &str, name: &str) -> Option<Value> {
         "resize_volume" => json!({ "size": 8192 }),
         "roll_back_volume" => json!({ "snapshot": "s" }),
         "begin_job" => json!({ "id": uuid::Uuid::nil(), "kind": "export", "by": "me" }),
+        "check_bulk_write" => json!({ "bytes": 4096, "copies": 1, "content": name }),
+        "request_space" => json!({ "bytes": 4096 }),
         "record_backup" => json!({ "snapshot": "s", "uuid": uuid::Uuid::nil() }),
         "report_backups" => json!({ "run_at": "2020-01-01T00:00:00Z", "complete": true }),
         _ => return None,

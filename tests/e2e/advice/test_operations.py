@@ -79,7 +79,7 @@ def test_advice_trash(start):
 
 
 def test_advice_full_disk(start):
-    for limits, condition in (("--warn 11% --full 12%", "of node-1 is full"), ("--warn 12%", "running out of space")):
+    for limits, condition in (("--warn 13% --full 14%", "of node-1 is full"), ("--warn 12%", "running out of space")):
         admin = start(1, size="512M")
         admin.fill("v", "--copies 1", mib=64)
         admin.levee("up --detach --nodes 2", f"cluster limits {limits}")

@@ -10,6 +10,11 @@ pub const TRANSFER_QUEUE: usize = 16;
 pub const TRANSFER_WINDOW: u64 = 64 << 20;
 /// Longest wait for an answer of a volume before something else is looked at.
 pub const TRANSFER_TICK: Duration = Duration::from_millis(50);
+/// Data that an overwrite collects before it compares that with the volume: bytes, and pieces.
+pub const COMPARED_BYTES: usize = 16 << 20;
+pub const COMPARED_PIECES: usize = 1024;
+/// Retry delay of a bulk writer that was granted no space.
+pub const SPACE_RETRY: Duration = Duration::from_millis(250);
 /// Most ranges of a volume's data map that are kept exactly; after that, small holes are read too.
 pub const MAX_MAPPED_RANGES: usize = 4 << 20;
 /// How often a command checks that the attachment it uses still exists.

@@ -8,7 +8,7 @@ use crate::nodes::{Place, node_here};
 use crate::served::Stage;
 use crate::session::VolumeSession;
 use crate::signals::Signals;
-use crate::transfer::{Job, Socket};
+use crate::transfer::{Grants, Job, Overwrite, Socket};
 use crate::{attachment, data_map, diff, gateway};
 use anyhow::Context;
 use levee_api_client::{ClientError, MetaClient};
@@ -31,11 +31,13 @@ pub struct Borrow<'a> {
     pub checked: Option<&'a VolumeInfo>,
     /// The version of a snapshot that the volume must still be equal to.
     pub base: Option<Version>,
+    /// The work needs [`Borrowed::mapped`].
+    pub needs_map: bool,
 }
 
 impl<'a> Borrow<'a> {
     pub fn new(meta: &'a MetaClient, volume: &'a str, kind: JobKind, place: Place) -> Borrow<'a> {
-        Borrow { meta, volume, kind, goes_on: false, place, checked: None, base: None }
+        Borrow { meta, volume, kind, goes_on: false, place, checked: None, base: None, needs_map: true }
     }
 
     /// For an import, which is refused if the volume was replaced or filled since it was `checked`, or if its
@@ -99,10 +101,11 @@ impl<'a> Borrow<'a> {
             () = signals.next() => Err(anyhow::anyhow!("interrupted")),
         };
         let outcome = match outcome {
-            Ok(borrowed) => {
+            Ok((borrowed, mut grants)) => {
                 begun.set(true);
                 tokio::select! {
                     outcome = finish(self.meta, signals, job, &session, move || work(borrowed)) => outcome,
+                    never = grants.serve(self.meta, self.volume, frees_overwritten(before)) => match never {},
                     never = keep(marked) => match never {},
                 }
             }
@@ -165,18 +168,24 @@ impl<'a> Borrow<'a> {
         Ok(session)
     }
 
-    async fn borrowed(&self, session: &VolumeSession, before: &VolumeInfo, job: &Job) -> anyhow::Result<Borrowed> {
+    async fn borrowed(
+        &self,
+        session: &VolumeSession,
+        before: &VolumeInfo,
+        job: &Job,
+    ) -> anyhow::Result<(Borrowed, Grants)> {
         // Before the mapping, which may take long: the connection tells other commands that this one is alive.
-        let socket = Socket::connect(self.socket(session, job).await?).await?;
+        let (socket, grants) = Socket::connect(self.socket(session, job).await?).await?;
         let (volume, gateway) = (&session.volume, gateway::find(self.meta, self.volume).await?);
         self.check_unwritten(volume, &gateway).await?;
-        let mapped = match self.kind {
-            JobKind::Import => None,
-            JobKind::Export | JobKind::Copy => data_map::mapped(&gateway, self.volume, volume, &job.progress).await,
-        };
         // Known only now: what a command before this one had on its way is over since that was detached.
-        let fresh = volume.is_fresh() && before.job.is_none();
-        Ok(Borrowed { socket, mapped, fresh })
+        let is_fresh = self.kind == JobKind::Import && volume.is_fresh() && before.job.is_none();
+        let mapped = match () {
+            () if is_fresh => Some(Vec::new()),
+            () if self.needs_map => data_map::mapped(&gateway, self.volume, volume, &job.progress).await,
+            () => None,
+        };
+        Ok((Borrowed { socket, mapped }, grants))
     }
 
     /// Repeats the command's checks now that it holds the volume: a whole import may have run since.
@@ -209,8 +218,17 @@ pub struct Borrowed {
     pub socket: Socket,
     /// Where it may hold anything, in order; `None`: anywhere.
     pub mapped: Option<Vec<ByteRange>>,
-    /// It has never held anything.
-    pub fresh: bool,
+}
+
+impl Borrowed {
+    pub fn overwrite(self, job: &Job) -> anyhow::Result<Overwrite> {
+        Overwrite::new(&self.socket, self.mapped, job)
+    }
+}
+
+/// Whether the volume has data that nothing else keeps, so that overwriting it takes no more space.
+pub fn frees_overwritten(volume: &VolumeInfo) -> bool {
+    !volume.is_fresh() && volume.snapshots == 0 && volume.parent.is_none() && volume.replication.is_none()
 }
 
 /// Waits for the work to end; a signal or the loss of the attachment makes it end soon.

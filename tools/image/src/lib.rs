@@ -141,6 +141,15 @@ impl Image {
         }
     }
 
+    /// Lets the disk be read once more, unless it [is a stream](Self::is_stream).
+    pub fn rewind(&mut self) {
+        match &mut self.kind {
+            Kind::Raw(_) => {}
+            Kind::Qcow2(image) => image.rewind(),
+            Kind::Qemu(image) => image.rewind(),
+        }
+    }
+
     /// Fails if the source has changed since it was opened, or is a stream that goes on. Call it after the last read.
     pub fn finish(self) -> Result<()> {
         match &self.kind {
@@ -209,6 +218,10 @@ impl BackingDisk for Image {
 
     fn check(&mut self) -> Result<()> {
         Image::check(self)
+    }
+
+    fn rewind(&mut self) {
+        Image::rewind(self);
     }
 
     fn next_data(&mut self, from: u64) -> Result<Option<u64>> {

@@ -10,7 +10,7 @@ use uuid::Uuid;
 pub const BLOCK: u64 = BLOCK_SIZE as u64;
 
 /// What remains to be sent of one volume. Runs of data are yet to be read.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Remaining(VecDeque<Run>);
 
 impl Remaining {
@@ -34,6 +34,11 @@ impl Remaining {
 
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// The bytes that are yet to be read.
+    pub fn data(&self) -> u64 {
+        self.0.iter().map(|run| if let Run::Data(_, length) = run { *length } else { 0 }).sum()
     }
 
     pub fn start(&self) -> Option<u64> {

@@ -12,6 +12,8 @@ pub enum ErrorKind {
     Refused,
     /// A volume has responded with an I/O error.
     Io,
+    /// The standby has no room for the transfer.
+    Full,
     /// The replicator is stopping.
     Stopped,
 }

@@ -10,6 +10,7 @@ mod error;
 mod messages;
 mod ports;
 mod receiver;
+mod room;
 mod sender;
 mod session;
 #[cfg(test)]

@@ -4,8 +4,10 @@ use levee_proto::api::{Greeting, MissingVolume, Offer, ReplicationSettings, Site
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// The version of these messages. Each site states its own in its [`SiteState`], and an older one is refused.
-pub const FORMAT: u32 = 2;
+/// The version of these messages. Each site states its own in its [`SiteState`], and version 1 is refused.
+pub const FORMAT: u32 = 3;
+/// From this version on, a receiver knows [`Message::Forecast`], and a sender [`Message::Full`].
+pub const FORECASTS: u32 = 3;
 /// The version that opens a connection. Every release accepts it, so that a refused site learns the reason.
 pub const OLDEST_FORMAT: u32 = 1;
 /// Data in one batch.
@@ -40,6 +42,23 @@ pub enum Message {
         from: u64,
     },
     Checksums(Checksums),
+    /// Follows the plans: what the transfer is going to write. The response is `Done` or `Full`. If bounds do not fit,
+    /// an exact forecast follows, and the checksums that are requested for it say nothing about what has been sent.
+    Forecast {
+        volumes: Vec<Growth>,
+        is_exact: bool,
+    },
+    /// The transfer does not fit, for this reason.
+    Full(String),
+}
+
+/// The bytes of data that a transfer writes to one volume.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Growth {
+    pub key: Uuid,
+    pub bytes: u64,
+    /// The data that the volume holds afterwards; absent in a forecast of bounds.
+    pub held: Option<u64>,
 }
 
 impl Message {

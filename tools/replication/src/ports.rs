@@ -3,7 +3,7 @@
 use crate::error::Result;
 use crate::messages::{Batch, Message};
 use levee_proto::Version;
-use levee_proto::api::{ByteRange, DataMap, GroupProgress, ReplicatorRequest};
+use levee_proto::api::{BulkWrite, ByteRange, DataMap, GroupProgress, ReplicatorRequest};
 use std::time::Duration;
 
 /// The replicator's own cluster. Volumes are named as in the API, and snapshots `VOLUME@NAME`.
@@ -32,11 +32,14 @@ pub trait Site {
     /// Where two snapshots of a served volume differ, in order.
     fn changes(&self, volume: &str, from: Version, to: Version) -> impl Future<Output = Result<Vec<ByteRange>>>;
 
-    /// Where an attached snapshot may hold data, in order.
+    /// Where a served volume or snapshot may hold data, in order.
     fn mapped(&self, snapshot: &str, size: u64) -> impl Future<Output = Result<Vec<ByteRange>>>;
 
-    /// The same for a served volume too, in a part of any length that begins at `offset`.
+    /// The same in a part of any length that begins at `offset`.
     fn map_page(&self, name: &str, offset: u64) -> impl Future<Output = Result<DataMap>>;
+
+    /// Fails with [`crate::ErrorKind::Full`] if the write would take the space that is kept for guests.
+    fn check_room(&self, write: &BulkWrite) -> impl Future<Output = Result<()>>;
 
     /// Connects to the present attachment of a volume or snapshot, once that is served.
     fn open(&self, name: &str) -> impl Future<Output = Result<Self::Disk>>;
@@ -47,8 +50,9 @@ pub trait Disk {
     /// The bytes of all ranges, one after the other.
     fn read(&mut self, ranges: Vec<ByteRange>) -> impl Future<Output = Result<Vec<u8>>>;
 
-    /// Completes when the batch is durable.
-    fn write(&mut self, batch: Batch) -> impl Future<Output = Result<()>>;
+    /// Completes when the batch is durable. Fails with [`crate::ErrorKind::Full`] after a pause for lack of space.
+    /// `replaces`: as in [`levee_proto::api::SpaceRequest`].
+    fn write(&mut self, batch: Batch, replaces: bool) -> impl Future<Output = Result<()>>;
 }
 
 /// An authenticated connection to the other site, which delivers messages in order.

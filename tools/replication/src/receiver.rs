@@ -3,9 +3,10 @@
 use crate::batches::check;
 use crate::checksums::Scan;
 use crate::error::{Error, ErrorKind, Result};
-use crate::messages::{Batch, Message};
+use crate::messages::{Batch, FORECASTS, Message};
 use crate::ports::{Disk, Link, Site};
-use crate::session::{Session, check_protocol, next, one_line, unexpected, while_linked};
+use crate::room;
+use crate::session::{Session, announced, check_protocol, next, one_line, unexpected, while_linked};
 use levee_probe::mutant;
 use levee_proto::api::{GroupProgress, MissingVolume, Offer, ReplicatorStep};
 use std::time::Duration;
@@ -16,25 +17,28 @@ const RECORD_PROGRESS: Duration = Duration::from_millis(250);
 
 /// Serves one connection of the other site until it ends.
 pub async fn receive(site: &impl Site, link: &impl Link) -> Result<()> {
+    let mut knows_full = false;
     let outcome = async {
         let Message::Hello(greeting) = next(link).await? else { return Err(unexpected()) };
         check_protocol(&greeting.state, "sending")?;
+        knows_full = greeting.state.protocol >= Some(FORECASTS);
         let (id, node) = (greeting.group, site.node().into());
         match Session::begin(site, id, ReplicatorStep::Accept { node, greeting }).await? {
             (Some(session), group) => session.run(while_linked(link, follow(&session, link, group))).await,
-            (None, group) => link.send(Message::Welcome(group.state)).await,
+            (None, group) => link.send(Message::Welcome(announced(group.state))).await,
         }
     };
     let outcome = outcome.await;
     if let Err(error) = &outcome {
-        _ = link.send(Message::Failed(one_line(error))).await;
+        let message = if knows_full && error.kind == ErrorKind::Full { Message::Full } else { Message::Failed };
+        _ = link.send(message(one_line(error))).await;
     }
     outcome
 }
 
 async fn follow<S: Site>(session: &Session<'_, S>, link: &impl Link, group: GroupProgress) -> Result<()> {
     // The last session may have committed a point, which then is the base.
-    link.send(Message::Welcome(session.until_sealed(group).await?.state)).await?;
+    link.send(Message::Welcome(announced(session.until_sealed(group).await?.state))).await?;
     let mut verified: Option<Writer<S::Disk>> = None;
     loop {
         let (message, last) = (next(link).await?, verified.take());
@@ -48,7 +52,10 @@ async fn follow<S: Site>(session: &Session<'_, S>, link: &impl Link, group: Grou
             }
             Message::Begin(offer) => {
                 drop(last);
-                receive_point(session, link, offer).await?;
+                match receive_point(session, link, offer).await {
+                    Err(error) if error.kind == ErrorKind::Full => return Err(abandon(session, error).await),
+                    received => received?,
+                }
             }
             Message::Confirm { point, age_ms, settings } => {
                 let at_ms = time_before(session, age_ms).await?;
@@ -60,11 +67,19 @@ async fn follow<S: Site>(session: &Session<'_, S>, link: &impl Link, group: Grou
     }
 }
 
+/// Gives guests the space back that a transfer has taken in vain.
+async fn abandon<S: Site>(session: &Session<'_, S>, why: Error) -> Error {
+    // Meta servers of 0.4.0 refuse it. The next transfer then returns the volumes to its base.
+    _ = session.step(ReplicatorStep::Abandon).await;
+    Error::new(ErrorKind::Full, format!("the standby has no room for the transfer: {why}"))
+}
+
 async fn time_before<S: Site>(session: &Session<'_, S>, age_ms: u64) -> Result<u64> {
     Ok(session.step(ReplicatorStep::Look).await?.now_ms.saturating_sub(age_ms))
 }
 
-async fn receive_point<S: Site>(session: &Session<'_, S>, link: &impl Link, mut offer: Offer) -> Result<()> {
+/// Begins or resumes the transfer, and sends its plans.
+async fn begin<S: Site>(session: &Session<'_, S>, link: &impl Link, mut offer: Offer) -> Result<GroupProgress> {
     let missing = match_volumes(session, &offer).await?;
     offer.volumes.retain(|volume| missing.iter().all(|missing| missing.key != volume.key));
     if let Some(reason) = missing.first().map(|first| first.reason.clone()) {
@@ -74,21 +89,38 @@ async fn receive_point<S: Site>(session: &Session<'_, S>, link: &impl Link, mut 
             return Err(Error::failed(reason));
         }
     }
-    let point = offer.point;
     let group = session.step(ReplicatorStep::Begin { offer }).await?;
-    link.send(Message::Plans(group.plans.clone())).await?;
+    link.send(Message::Plans(group.plans.clone())).await.map(|()| group)
+}
+
+async fn receive_point<S: Site>(session: &Session<'_, S>, link: &impl Link, offer: Offer) -> Result<()> {
+    let (point, group) = (offer.point, begin(session, link, offer).await?);
     let mut writer: Option<Writer<S::Disk>> = None;
+    let (mut is_counting, mut replaces) = (false, false);
     let age_ms = loop {
         match next(link).await? {
+            Message::Forecast { volumes, is_exact } => {
+                let response = match room::check(session.site, &group, &volumes, is_exact).await {
+                    Err(error) if error.kind == ErrorKind::Full && !is_exact => Message::Full(one_line(&error)),
+                    checked => {
+                        replaces = checked?;
+                        Message::Done
+                    }
+                };
+                is_counting = matches!(response, Message::Full(_));
+                link.send(response).await?;
+            }
             Message::Data(batch) => {
                 let current = Writer::switch(writer.take(), session, &group, batch.key).await?;
-                writer.insert(current).write(session, batch).await?;
+                writer.insert(current).write(session, batch, replaces).await?;
             }
             Message::Checksum { key, from } => {
                 let current = Writer::switch(writer.take(), session, &group, key).await?;
                 let current = writer.insert(current);
-                current.complete = current.complete.max(from.min(current.size));
-                current.record_if_due(session).await?;
+                if !is_counting || mutant!("a forecast counts as progress") {
+                    current.complete = current.complete.max(from.min(current.size));
+                    current.record_if_due(session).await?;
+                }
                 current.respond(session, link, from).await?;
             }
             Message::Commit { age_ms } => break age_ms,
@@ -176,13 +208,14 @@ impl<D: Disk> Writer<D> {
         Ok(Writer { key, name, size, disk, complete, recorded_at, scan: None })
     }
 
-    async fn write<S: Site>(&mut self, session: &Session<'_, S>, batch: Batch) -> Result<()> {
+    async fn write<S: Site>(&mut self, session: &Session<'_, S>, batch: Batch, replaces: bool) -> Result<()> {
         self.complete = check(&batch, self.complete, self.size)?;
         if mutant!("progress is recorded before the write") {
             self.record(session).await?;
         }
-        let written = self.disk.write(batch).await;
-        written.map_err(|error| Error::failed(format!("volume '{}' cannot be written: {error}", self.name)))?;
+        let written = self.disk.write(batch, replaces).await;
+        written
+            .map_err(|error| Error::new(error.kind, format!("volume '{}' cannot be written: {error}", self.name)))?;
         self.record_if_due(session).await
     }
 

@@ -1,9 +1,9 @@
 //! The primary's side of a session: the greeting, and one cycle after the other.
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::messages::Message;
+use crate::messages::{FORECASTS, Message};
 use crate::ports::{Connector, Link, Site};
-use crate::session::{Session, check_protocol, next, unexpected, while_linked};
+use crate::session::{Session, announced, check_protocol, next, unexpected, while_linked};
 use crate::transfer::transfer;
 use crate::verify::verify;
 use futures_lite::future::or;
@@ -35,6 +35,7 @@ async fn greet_and_send<S: Site>(
 ) -> Result<()> {
     let link = connector.connect(&group.peers).await?;
     let GroupProgress { name, settings, is_new, state, .. } = group;
+    let state = announced(state);
     let greeting = Greeting { group: session.group, name, settings, addresses: connector.addresses(), is_new, state };
     link.send(Message::Hello(greeting)).await?;
     let Message::Welcome(peer) = next(&link).await? else { return Err(unexpected()) };
@@ -48,7 +49,8 @@ async fn greet_and_send<S: Site>(
     check_follows(&peer, &group)?;
     let retry = Backoff::new(FIRST_RETRY, MAX_RETRY);
     let reminder = Backoff::new(FIRST_REMINDER, MAX_REMINDER);
-    let mut sender = Sender { session, link: &link, resume: peer.receiving, taken: None, retry, reminder };
+    let (resume, forecasts) = (peer.receiving, peer.protocol >= Some(FORECASTS));
+    let mut sender = Sender { session, link: &link, forecasts, resume, taken: None, retry, reminder };
     let cycles = async {
         loop {
             let (site, begun, is_woken) = (session.site, session.site.now(), Cell::new(false));
@@ -80,6 +82,8 @@ fn check_follows(peer: &SiteState, group: &GroupProgress) -> Result<()> {
 struct Sender<'a, S, L> {
     session: &'a Session<'a, S>,
     link: &'a L,
+    /// The standby checks that a transfer fits.
+    forecasts: bool,
     /// The point that the standby had begun to receive.
     resume: Option<Uuid>,
     /// The last point that this session took. Only that one is known to have all members, at both sites.
@@ -159,9 +163,11 @@ impl<S: Site, L: Link> Sender<'_, S, L> {
     }
 
     async fn deliver(&self, group: &GroupProgress, point: &RecoveryPoint) -> Result<()> {
-        let sent_bytes = match transfer(self.session, self.link, group, point).await {
-            // The guest may overwrite a lost block, but this point would stay unreadable.
-            Err(error) if error.kind == ErrorKind::Io && group.state.role == SiteRole::Primary => {
+        let sent_bytes = match transfer(self.session, self.link, group, point, self.forecasts).await {
+            // The guest may overwrite a lost block or discard data, but this point would stay unreadable or too large.
+            Err(error)
+                if matches!(error.kind, ErrorKind::Io | ErrorKind::Full) && group.state.role == SiteRole::Primary =>
+            {
                 self.session.step(ReplicatorStep::Discard { point: point.id }).await?;
                 return Err(error);
             }

@@ -1,7 +1,7 @@
 //! A replicator's session at its own cluster.
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::messages::Message;
+use crate::messages::{FORMAT, Message};
 use crate::ports::{Link, Site};
 use futures_lite::future::or;
 use levee_proto::api::{GroupProgress, MissingVolume, ReplicatorRequest, ReplicatorStep, SESSION_LEASE_MS, SiteState};
@@ -100,12 +100,20 @@ pub fn one_line(error: &Error) -> String {
 /// The next message, unless it reports an error.
 pub async fn next(link: &impl Link) -> Result<Message> {
     match link.receive().await? {
-        Message::Failed(why) => {
-            // Commands in backquotes would be completed with this site's address.
-            Err(Error::failed(format!("the other site: {}", one_line(&Error::failed(why)).replace('`', "\""))))
-        }
+        Message::Failed(why) => Err(of_other_site(ErrorKind::Failed, why)),
+        Message::Full(why) => Err(of_other_site(ErrorKind::Full, why)),
         message => Ok(message),
     }
+}
+
+fn of_other_site(kind: ErrorKind, why: String) -> Error {
+    // Commands in backquotes would be completed with this site's address.
+    Error::new(kind, format!("the other site: {}", one_line(&Error::failed(why)).replace('`', "\"")))
+}
+
+/// The state with this replicator's version of the messages. The meta servers know only that they allow version 2.
+pub fn announced(state: SiteState) -> SiteState {
+    SiteState { protocol: state.protocol.map(|_| FORMAT), ..state }
 }
 
 /// Refuses a site that is too old. Both sites may show the error, so it names the other one by its `role`.

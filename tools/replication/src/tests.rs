@@ -138,6 +138,10 @@ impl Site for Stub {
         unreachable!()
     }
 
+    async fn check_room(&self, _: &BulkWrite) -> Result<()> {
+        unreachable!()
+    }
+
     async fn open(&self, _: &str) -> Result<Stub> {
         unreachable!()
     }
@@ -148,7 +152,7 @@ impl Disk for Stub {
         unreachable!()
     }
 
-    async fn write(&mut self, _: Batch) -> Result<()> {
+    async fn write(&mut self, _: Batch, _: bool) -> Result<()> {
         unreachable!()
     }
 }

@@ -30,6 +30,10 @@ pub const REPLICATION_CONNECT: Duration = Duration::from_secs(10);
 pub const REPLICATION_LINGER: Duration = Duration::from_secs(2);
 /// A volume that completes no request of a replicator for this long ends the session, so that the group reports it.
 pub const REPLICATION_STALL: Duration = Duration::from_secs(45);
+/// A transfer that gets no space for this long is abandoned.
+pub const REPLICATION_PAUSE: Duration = Duration::from_secs(20);
+/// Retry delay after a transfer that did not fit, which may have read all data to count it: at first, and at most.
+pub const REPLICATION_FULL_RETRY: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(300));
 /// Largest message between replicators before compression, bytes.
 pub const MAX_REPLICATION_MESSAGE: usize = 4 << 20;
 /// Connections that a replicator accepts: one for each group, and as many that are ending.

@@ -1,6 +1,7 @@
 //! How much the cluster holds, has promised, and may take, in the API's terms.
 
 use super::topology::DiskClass;
+use crate::ids::VolumeId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -121,4 +122,38 @@ pub struct ClassCapacity {
     /// For volumes that are restricted to the class.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub room: Option<Room>,
+}
+
+/// For how long a [`SpaceGrant`] may be used.
+pub const SPACE_GRANT_MS: u64 = 1000;
+
+/// All that an import, a restore or a transfer is going to write. Sizes are those of one copy.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BulkWrite {
+    pub bytes: u64,
+    /// What it frees when it is complete.
+    #[serde(default)]
+    pub freed: u64,
+    pub copies: u8,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub class: Option<DiskClass>,
+    /// The content of a backup that is to be restored lazily. It takes no space if the cluster has it already.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub content: Option<String>,
+}
+
+/// What a bulk writer wants to write next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SpaceRequest {
+    pub bytes: u64,
+    /// It replaces data, whose space it gives back.
+    #[serde(default)]
+    pub replaces: bool,
+}
+
+/// What a bulk writer may write to a volume now; with 0 it has to pause.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SpaceGrant {
+    pub volume: VolumeId,
+    pub bytes: u64,
 }

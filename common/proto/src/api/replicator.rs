@@ -127,6 +127,8 @@ pub enum ReplicatorStep {
         differing_bytes: u64,
         problem: Option<String>,
     },
+    /// Ends a transfer that does not fit, and frees what it has written.
+    Abandon,
 }
 
 /// Where a verification continues.

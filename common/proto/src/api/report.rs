@@ -307,6 +307,10 @@ pub struct HeartbeatAck {
     /// A volume that is not named keeps the share that it has.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub shares: Vec<IoShare>,
+    /// What flattening and lazy restores may write until the next response: nothing to a volume that is not named.
+    /// Absent: they have no limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub space: Option<Vec<super::SpaceGrant>>,
 }
 
 /// A storage daemon about itself.

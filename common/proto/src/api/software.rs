@@ -29,6 +29,8 @@ pub const FEATURE_FINDINGS: &str = "findings";
 pub const FEATURE_SERIALS: &str = "serials";
 /// Gateways follow the write quorum of each chunk, and distrust copies that are older than their volume's baseline.
 pub const FEATURE_WRITE_QUORUMS: &str = "write-quorums";
+/// Flattening and lazy restores obey [`super::HeartbeatAck::space`].
+pub const FEATURE_SPACE_GRANTS: &str = "space-grants";
 /// The features of this build. New ones are appended.
 pub const FEATURES: &[&str] = &[
     FEATURE_LINK_2,
@@ -41,6 +43,7 @@ pub const FEATURES: &[&str] = &[
     FEATURE_DISK_3,
     FEATURE_SERIALS,
     FEATURE_WRITE_QUORUMS,
+    FEATURE_SPACE_GRANTS,
 ];
 /// The features of release 0.4.0, the oldest whose storage daemons can join.
 const REQUIRED_FEATURES: &[&str] = FEATURES.split_at(9).0;

@@ -394,6 +394,11 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
     pub fn set_background_rate(&self, rate: Option<u64>) {
         self.0.volume.pace.set_rate(rate);
     }
+
+    /// Bytes that flattening or a lazy restore may write from now on; none: no limit.
+    pub fn grant_space(&self, bytes: Option<u64>) {
+        self.0.volume.pace.set_space(bytes);
+    }
 }
 
 /// What operators ask.

@@ -156,6 +156,22 @@ fn a_flattened_clone_needs_its_ancestors_no_more() {
 }
 
 #[test]
+fn flattening_waits_for_granted_space_and_guests_do_not() {
+    scenario(|world| async move {
+        let id = clone(&world).await;
+        let (gateway, _) = world.attach_volume(id);
+        gateway.grant_space(Some(BLOCK));
+        gateway.set_versions(world.flatten(id)).unwrap();
+        pass(&world, 60_000).await;
+        assert!(world.versions(id).flatten);
+        put(&world, &gateway, 4, 4).await;
+        assert_eq!([get(&world, &gateway, 4).await, get(&world, &gateway, 256).await], [4, 1]);
+        gateway.grant_space(Some(1 << 30));
+        until(&world, "flattening", || !world.versions(id).flatten).await;
+    });
+}
+
+#[test]
 fn disks_record_that_a_flattened_clone_has_freed_a_chunk() {
     scenario(|world| async move {
         let id = clone(&world).await;

@@ -14,7 +14,7 @@ use crate::links::merge;
 use levee_client::heartbeats::{News, Told};
 use levee_proto::NodeId;
 use levee_proto::api::{
-    DaemonStatus, DamagedCopy, Heartbeat, IoDemand, LinkReport, ReplicaRef, Software, VolumeReport,
+    DaemonStatus, DamagedCopy, Heartbeat, IoDemand, LinkReport, ReplicaRef, Software, SpaceGrant, VolumeReport,
 };
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -39,6 +39,8 @@ pub struct Reporter {
     started: Instant,
     /// What the cores were told last that each volume may copy, bytes per second.
     background_rate: Cell<Option<u64>>,
+    /// How many grants of space the cores were told last.
+    grants: Cell<Option<usize>>,
     told: RefCell<Told>,
 }
 
@@ -50,7 +52,7 @@ impl Reporter {
         gateways: Rc<Gateways>,
     ) -> Reporter {
         let (started, background_rate, told) = (Instant::now(), Cell::default(), RefCell::default());
-        Reporter { node, registration, follower, gateways, started, background_rate, told }
+        Reporter { node, registration, follower, gateways, started, background_rate, grants: Cell::default(), told }
     }
 
     /// Runs until another process is the node.
@@ -109,6 +111,15 @@ impl Reporter {
         }
     }
 
+    async fn pass_on_grants(&self, grants: Option<Vec<SpaceGrant>>) {
+        let count = grants.as_ref().map(Vec::len);
+        // An equal grant is a new one too.
+        if self.grants.replace(count) != count || count > Some(0) {
+            let grants: Option<Arc<[SpaceGrant]>> = grants.map(Arc::from);
+            self.node.cores.tell_all(|| Command::Space(grants.clone())).await;
+        }
+    }
+
     /// Tells the meta server how the daemon does, in as many heartbeats as that takes. Whether it has heard of all
     /// volumes then.
     async fn tell(
@@ -147,6 +158,7 @@ impl Reporter {
                 let shares = Arc::new(std::mem::take(&mut answer.shares));
                 self.node.cores.tell_all(|| Command::Shares(shares.clone())).await;
             }
+            self.pass_on_grants(answer.space.take()).await;
             if !self.told.borrow_mut().answered(beat, &answer, Instant::now()) {
                 return Ok(false);
             }

@@ -181,7 +181,7 @@ async fn heartbeat(
         beat.volumes.extend(before.volumes.into_iter().filter(|v| !named.contains(&v.volume)));
     }
     told.heartbeat = Some(beat);
-    Ok(Json(HeartbeatAck { revision: 1, tell_all: false, shares: vec![] }))
+    Ok(Json(HeartbeatAck { revision: 1, tell_all: false, shares: vec![], space: None }))
 }
 
 async fn intent(State(told): State<Shared>, Query(query): Query<BTreeMap<String, String>>) -> Json<Intent> {

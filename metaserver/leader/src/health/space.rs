@@ -1,10 +1,11 @@
-//! Limits of single disks that stall writes while the cluster as a whole still has space.
+//! Limits of single disks that stall writes while the cluster as a whole still has space, and paused bulk writers.
 
 use super::condition::{Doing, condition};
 use super::view::View;
-use crate::observed::free_space::{Headroom, fullest_percent, headroom};
+use crate::observed::bulk::{Bulk, limit_percent};
+use crate::observed::free_space::{Headroom, headroom};
 use crate::observed::fullness;
-use crate::observed::reports::is_full;
+use crate::observed::reports::{fullest_percent, is_full};
 use levee_meta_state::Disk;
 use levee_proto::api::*;
 use levee_proto::units::counted;
@@ -19,6 +20,20 @@ const USUAL_COPIES: usize = 3;
 pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
     all.extend(bytes(view));
     all.extend(chunks(view));
+    all.extend(paused(view));
+}
+
+fn paused(view: &View<'_>) -> Option<Condition> {
+    let volumes: Vec<_> = view.observed.bulk.paused().filter_map(|id| view.state.volume(id)).collect();
+    let example = volumes.iter().find(|volume| !volume.is_hidden()).map(|it| format!(", such as {}", it.name));
+    let what = format!(
+        "imports, restores, flattening or replication are paused for {}{}: disks are at least {} % full",
+        counted(volumes.len() as u64, "volume", "volumes"),
+        example.unwrap_or_default(),
+        limit_percent(view.state, Bulk::Growing)
+    );
+    let found = condition(EventKind::Capacity, "bulk writes", ConditionWord::Waiting, Severity::Warning, what);
+    (!volumes.is_empty()).then(|| found.doing("the rest is kept for guests: add disks or free space, and they resume"))
 }
 
 fn in_service<'a>(view: &View<'a>) -> impl Iterator<Item = (DiskId, &'a Disk)> {

@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use uuid::Uuid;
 
+mod bulk;
 mod credentials;
 mod damage;
 mod disks;

@@ -1,9 +1,11 @@
 //! What daemons report, and what follows from it. In the leader's memory only: it is worthless after seconds.
 
+pub mod bulk;
 pub mod census;
 pub mod damage;
 pub mod free_space;
 pub mod fullness;
+pub mod grants;
 pub mod io_shares;
 pub mod load_history;
 pub mod node_condition;

@@ -4,12 +4,13 @@
 //! [condition](crate::observed::node_condition).
 
 use super::census::Census;
+use super::grants::Grants;
 use super::packs::PackSurvey;
 use crate::Moment;
 use crate::limits::{LINK_PATIENCE, MAX_FLAPS};
 use crate::observed::io_shares::IoShares;
-use levee_meta_state::State;
 use levee_meta_state::limits::MAX_REASON;
+use levee_meta_state::{Disk, State};
 use levee_proto::api::*;
 use levee_proto::{DiskId, NodeId, VolumeId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -39,6 +40,7 @@ pub struct Observed {
     pub(crate) outdated: BTreeMap<NodeId, Outdated>,
     /// When volumes were last refused places for copies.
     pub unmet: BTreeMap<(VolumeId, Demand), Moment>,
+    pub bulk: Grants,
     pub packs: PackSurvey,
     pub census: Census,
     /// When the iSCSI target of each node last asked for its directory.
@@ -51,6 +53,8 @@ pub struct Observed {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Demand {
     NewChunks,
+    /// Copies that replace no lost one.
+    Move,
     Repair,
 }
 
@@ -104,6 +108,7 @@ impl Observed {
             census: Census::default(),
             outdated: BTreeMap::new(),
             unmet: BTreeMap::new(),
+            bulk: Grants::default(),
             targets: BTreeMap::new(),
             target_loads: BTreeMap::new(),
             target_choices: Default::default(),
@@ -236,7 +241,7 @@ impl Observed {
 
     /// Disks in service that are so full, by what they report, that nothing is to be put on them.
     pub fn full_disks(&self, state: &State) -> BTreeSet<DiskId> {
-        let used = |id: DiskId, disk: &levee_meta_state::Disk| self.used(disk.node, id).unwrap_or(0);
+        let used = |id: DiskId, disk: &Disk| self.used(disk.node, id).unwrap_or(0);
         let full = state.disks().filter(|(id, disk)| is_full(state, used(*id, disk), disk.capacity));
         full.map(|(id, _)| id).collect()
     }
@@ -356,6 +361,11 @@ impl Observed {
         self.nodes.get(&node)?.volumes.get(&id)
     }
 
+    /// The node's last reports, of any attachment.
+    pub(super) fn reports_of(&self, node: NodeId) -> impl Iterator<Item = &VolumeReport> {
+        self.nodes.get(&node).into_iter().flat_map(|heard| heard.volumes.values())
+    }
+
     /// Every report about a present attachment.
     pub fn reports<'a>(&'a self, state: &'a State) -> impl Iterator<Item = (VolumeId, &'a VolumeReport)> {
         let all = self.nodes.values().flat_map(|heard| heard.volumes.keys());
@@ -381,6 +391,17 @@ impl Observed {
 pub fn is_full(state: &State, used: u64, capacity: u64) -> bool {
     let percent = state.limits().full_percent;
     percent.is_some_and(|percent| u128::from(used) * 100 >= u128::from(capacity) * u128::from(percent))
+}
+
+/// The usage of the disk's fullest shard, or of the whole disk if its daemon does not report shards.
+pub fn fullest_percent(observed: &Observed, id: DiskId, disk: &Disk) -> Option<u8> {
+    let whole = used_percent(observed, id, disk)?;
+    Some(observed.usage(disk.node, id)?.fill.map_or(whole, |fill| fill.fullest_shard_percent.clamp(whole, 100)))
+}
+
+pub fn used_percent(observed: &Observed, id: DiskId, disk: &Disk) -> Option<u8> {
+    let used = observed.usage(disk.node, id)?.used;
+    Some((u128::from(used) * 100 / u128::from(disk.capacity.max(1))).min(100) as u8)
 }
 
 /// What a daemon says, in the form of a reason.

@@ -5,7 +5,7 @@
 
 use crate::Moment;
 use crate::health::View;
-use crate::observed::free_space::{fullest_percent, used_percent};
+use crate::observed::reports::{fullest_percent, used_percent};
 use levee_proto::api::{DiskClass, DiskState};
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 
 use crate::Moment;
 use crate::health::View;
-use crate::observed::free_space::fullest_percent;
+use crate::observed::bulk::{self, Bulk};
 use levee_meta_state::limits::MAX_MOVES_PER_DISK;
 use levee_meta_state::{Command, SkipMoves, Volume};
 use levee_proto::api::{DiskState, NodeCondition, PlannedMove};
@@ -12,9 +12,8 @@ use std::time::Duration;
 
 /// Planning a step looks at all disks.
 const STEPS_PER_TICK: usize = 16;
-/// A step begins only if the disk is at least so many points below its warning level.
-const MARGIN_PERCENT: u64 = 10;
-const HIGHEST_LEVEL_PERCENT: u8 = 90;
+/// A step begins only if the disk is at least so many points below the limit of optional moves.
+const MARGIN_PERCENT: u8 = 10;
 /// A repair or drain that has moved no copy for so long is not waited for.
 const REPAIR_STALL: Duration = Duration::from_secs(60);
 
@@ -75,17 +74,13 @@ fn is_ready(view: &View<'_>, (node, id): (NodeId, VolumeId)) -> bool {
         && view.state.node(node).is_some_and(|node| node.disks.iter().copied().all(is_known))
 }
 
-/// The node's disks that one step of the volume could take to their warning level.
+/// The node's disks that one step of the volume could take to the limit of optional moves.
 fn disks_without_room(view: &View<'_>, node: NodeId, id: VolumeId) -> BTreeSet<DiskId> {
-    let limits = view.state.limits();
-    let level = limits.warn_percent.into_iter().chain(limits.full_percent).fold(HIGHEST_LEVEL_PERCENT, u8::min);
+    let limit = bulk::limit_percent(view.state, Bulk::Optional);
     let bytes = view.state.volume(id).map_or(0, largest_step);
     let has_room = |id: DiskId| {
-        let disk = view.state.disk(id)?;
-        // All copies of a step may go to the fullest shard.
-        let growth = bytes.saturating_mul(100) / (disk.capacity / u64::from(disk.shards.max(1))).max(1);
-        let room = level.checked_sub(fullest_percent(view.observed, id, disk)?)?;
-        Some(growth.max(MARGIN_PERCENT) < u64::from(room))
+        let room = |percent| bulk::shard_room(view.observed, id, view.state.disk(id)?, percent);
+        Some(room(limit)? > bytes && room(limit.saturating_sub(MARGIN_PERCENT))? > 0)
     };
     let disks = view.state.node(node).into_iter().flat_map(|node| node.disks.iter().copied());
     disks.filter(|id| has_room(*id) != Some(true)).collect()
@@ -99,13 +94,11 @@ fn largest_step(volume: &Volume) -> u64 {
     (chunks * CHUNK_SIZE).min(volume.size) * versions
 }
 
-/// Moves to a node or disk that accepts no copies now. They would hold up a rebalance.
+/// Moves to a node that accepts no copies now. They would hold up a rebalance.
 fn blocked_moves(view: &View<'_>) -> Option<SkipMoves> {
     view.state.local_moves().next()?;
-    let full = view.observed.full_disks(view.state);
     let is_troubled = |node| view.is_down(node) || view.condition_of(node).0 != NodeCondition::Fine;
-    let is_blocked =
-        |one: &&PlannedMove| full.contains(&one.to) || view.state.disk(one.to).is_none_or(|it| is_troubled(it.node));
+    let is_blocked = |one: &&PlannedMove| view.state.disk(one.to).is_none_or(|it| is_troubled(it.node));
     let replicas: BTreeSet<_> = view.state.local_moves().filter(is_blocked).map(|one| one.replica).collect();
     (!replicas.is_empty()).then_some(SkipMoves { replicas })
 }

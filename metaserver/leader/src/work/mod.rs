@@ -18,7 +18,7 @@ mod respread;
 pub(crate) mod salvages;
 pub(crate) mod scheduler;
 pub mod schedules;
-mod stalled_moves;
+pub(crate) mod stalled_moves;
 pub(crate) mod storage_changes;
 pub(crate) mod trash;
 
@@ -75,6 +75,7 @@ impl Leader {
         observed.excuse(state.node_ids().filter(|node| state.node_is_maintained(*node, now_ms)));
         observed.look(now);
         observed.unmet.retain(|_, at| now.saturating_duration_since(*at) < DEMAND_LIFE);
+        observed.bulk.expire(now);
         count_copies(state, observed, policy, now, now_ms);
         let (mut view, mut commands) = (View::new(state, observed, policy, now, now_ms), Vec::new());
         view.clock = clock;

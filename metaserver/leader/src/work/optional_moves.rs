@@ -1,6 +1,7 @@
 //! What the moves have in common that replace no lost copy.
 
 use crate::health::View;
+use crate::observed::bulk::{Bulk, closed_disks};
 use crate::observed::free_space::for_placement;
 use crate::observed::reports::Demand;
 use levee_meta_state::{FreeSpace, Targets};
@@ -8,7 +9,7 @@ use levee_proto::api::PlannedMove;
 use levee_proto::{DiskId, NodeId, VolumeId};
 use std::collections::BTreeSet;
 
-/// The disks that work, and are below their warning level.
+/// The disks that work, and are open to optional moves.
 pub struct Destinations {
     alive: BTreeSet<NodeId>,
     full: BTreeSet<DiskId>,
@@ -18,9 +19,8 @@ pub struct Destinations {
 impl Destinations {
     pub fn of(view: &View<'_>) -> Destinations {
         let View { state, observed, now, .. } = *view;
-        let (alive, space) = (observed.best(state, now), for_placement(state, observed, Demand::NewChunks, now));
-        let mut full = observed.full_disks(state);
-        full.extend(&space.filling);
+        let (alive, space) = (observed.best(state, now), for_placement(state, observed, Demand::Move, now));
+        let mut full = closed_disks(state, observed, Bulk::Optional);
         full.extend(state.disks().filter(|(id, disk)| !observed.disk_works(disk.node, *id)).map(|(id, _)| id));
         Destinations { alive, full, space }
     }

@@ -58,8 +58,11 @@ impl Scheduler {
     pub fn tend(&mut self, view: &View<'_>, commands: &mut Vec<Command>) {
         // Salvages and replicators end their own attachments.
         let works = |node| !view.is_down(node) && view.state.takes_volumes(node);
-        let is_replicated = |id| view.state.is_kept_open(id) && suspended_user(view, id).is_none();
-        let is_kept = |id, node| salvages::is_running(view, id) || (is_replicated(id) && works(node));
+        // Guests read through a lazy restore while it is paused, so it stays open, without a slot.
+        let is_restoring = |id| view.state.volume(id).is_some_and(|volume| volume.history().restore.is_some());
+        let is_needed = |id| view.state.is_kept_open(id) || view.observed.bulk.is_paused(id) && is_restoring(id);
+        let stays_open = |id, node| is_needed(id) && works(node) && suspended_user(view, id).is_none();
+        let is_kept = |id, node| salvages::is_running(view, id) || stays_open(id, node);
         let running: BTreeMap<_, _> = view.state.repairs().filter(|(id, it)| !is_kept(*id, it.node)).collect();
         self.open.retain(|id, open| running.get(id).is_some_and(|it| it.id == open.attachment));
         self.closed.retain(|_, closed| view.now < closed.at + STALL_MEMORY);

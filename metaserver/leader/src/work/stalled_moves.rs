@@ -1,8 +1,9 @@
-//! Moves that get nowhere make room for others.
+//! Moves that get nowhere make room for others, and those to a disk that has filled up leave its space to guests.
 
 use crate::Moment;
 use crate::health::View;
 use crate::limits::MOVE_STALL;
+use crate::observed::bulk::{Bulk, closed_disks};
 use levee_meta_state::{Command, SkipMoves};
 use levee_proto::ReplicaId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,8 +20,12 @@ impl Moves {
             self.0.entry(replica).or_insert(view.now);
         }
         let stalled = |since: &Moment| view.now.saturating_duration_since(*since) >= MOVE_STALL;
-        let replicas: BTreeSet<ReplicaId> =
+        let mut replicas: BTreeSet<ReplicaId> =
             self.0.iter().filter(|(_, since)| stalled(since)).map(|(r, _)| *r).collect();
+        if !self.0.is_empty() {
+            let closed = closed_disks(view.state, view.observed, Bulk::Growing);
+            replicas.extend(view.state.moves_under_way().filter(|one| closed.contains(&one.to)).map(|one| one.replica));
+        }
         if !replicas.is_empty() {
             commands.push(SkipMoves { replicas }.into());
         }

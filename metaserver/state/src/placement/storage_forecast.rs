@@ -21,8 +21,9 @@ struct Demand {
 
 impl Frozen {
     /// Refuses a command whose change of class or copies lacks room or failure domains. Other refusals are left to the
-    /// command itself. Without `weights.bytes`, every copy counts as at least a whole chunk.
-    pub fn check_storage_room(self, command: &impl Change, weights: &Weights) -> Result<(), Problem> {
+    /// command itself. Without `weights.bytes`, every copy counts as at least a whole chunk. The new copies may fill
+    /// disks up to `percent`.
+    pub fn check_storage_room(self, command: &impl Change, weights: &Weights, percent: u8) -> Result<(), Problem> {
         let mut state = State::of_tables(self.into_tables());
         state.index = Index::of(&state.tables);
         let settings = |volume: &Volume| (volume.class, volume.copies);
@@ -44,7 +45,7 @@ impl Frozen {
                 state.check_domains(volume)?;
             }
         }
-        requested.into_iter().try_for_each(|class| state.check_demand(class, &demands[&class], weights))
+        requested.into_iter().try_for_each(|class| state.check_demand(class, &demands[&class], weights, percent))
     }
 }
 
@@ -84,8 +85,13 @@ impl State {
         self.disks().filter(move |(_, disk)| disk.state() == DiskState::InService && is_target(disk))
     }
 
-    fn check_demand(&self, class: Option<DiskClass>, demand: &Demand, weights: &Weights) -> Result<(), Problem> {
-        let percent = self.limits().warn_percent.or(self.limits().full_percent).unwrap_or(100);
+    fn check_demand(
+        &self,
+        class: Option<DiskClass>,
+        demand: &Demand,
+        weights: &Weights,
+        percent: u8,
+    ) -> Result<(), Problem> {
         let (mut free_by_node, mut slots) = (BTreeMap::<NodeId, u64>::new(), 0_u64);
         for (id, disk) in self.target_disks(class) {
             let used = weights.around.used.get(&id).copied().unwrap_or(0);

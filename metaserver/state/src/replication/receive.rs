@@ -207,6 +207,27 @@ impl State {
         Ok(())
     }
 
+    /// The newest point stays whatever space is lacking: a forced promotion has nothing else.
+    pub(super) fn abandon_transfer(&mut self, id: Uuid) -> Result<(), Problem> {
+        let group = self.replicated(id);
+        if group.transfer.is_none() {
+            return Ok(());
+        }
+        // An adopted volume has snapshots, and no point to return to.
+        let is_disposable = |member: &ReplicatedMember| {
+            let volume = &self.tables.volumes[&member.volume];
+            member.is_partial && !volume.chunks.is_empty() && volume.history().snapshots.is_empty()
+        };
+        let disposable: Vec<Uuid> = group.members.iter().filter(|it| is_disposable(it.1)).map(|it| *it.0).collect();
+        let rewind = self.plan_leaving(id, &group.members.keys().copied().collect::<Vec<_>>())?;
+        self.rewind(rewind);
+        disposable.into_iter().for_each(|key| self.remove_member(id, key));
+        if !mutant!("an abandoned transfer is resumed") {
+            self.replicated_mut(id).transfer = None;
+        }
+        Ok(())
+    }
+
     pub(super) fn commit_transfer(&mut self, id: Uuid, at_ms: u64) -> Result<(), Problem> {
         let open = self.replicated(id).transfer.as_ref().ok_or_else(|| conflict("no transfer is open"))?;
         let Transfer { point, term, is_final, .. } = *open;

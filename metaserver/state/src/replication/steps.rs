@@ -2,7 +2,8 @@
 
 use crate::limits::VOLUME_WEIGHT;
 use crate::machine::{
-    Answer, Change, LABEL_WEIGHT, REPLICATION, SITE_PROTOCOL_2, State, Thing, conflict, fenced, not_found, volume_thing,
+    Answer, Change, LABEL_WEIGHT, RELEASE_0_5, REPLICATION, SITE_PROTOCOL_2, State, Thing, conflict, fenced, not_found,
+    volume_thing,
 };
 use crate::replication::sessions::drained;
 use crate::replication::validate::validate_step;
@@ -16,8 +17,11 @@ impl Change for ReplicatorRequest {
     const TAKES_KEY: bool = false;
 
     fn level(&self) -> u32 {
-        let is_new = matches!(self.step, ReplicatorStep::Missing { .. } | ReplicatorStep::Compared { .. });
-        if is_new { SITE_PROTOCOL_2 } else { REPLICATION }
+        match self.step {
+            ReplicatorStep::Abandon => RELEASE_0_5,
+            ReplicatorStep::Missing { .. } | ReplicatorStep::Compared { .. } => SITE_PROTOCOL_2,
+            _ => REPLICATION,
+        }
     }
 
     fn validate(&self) -> Result<(), Problem> {
@@ -120,6 +124,7 @@ impl State {
             Begin { offer } if receives => self.begin_transfer(id, offer)?,
             Advance { key, complete } if receives => self.advance_transfer(id, *key, *complete)?,
             Commit { at_ms } if receives => self.commit_transfer(id, *at_ms)?,
+            Abandon if receives => self.abandon_transfer(id)?,
             _ => return Err(conflict(format!("a group that is {} does not take this step", role.name()))),
         }
         Ok(())

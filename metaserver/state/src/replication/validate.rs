@@ -97,6 +97,6 @@ pub(super) fn validate_step(step: &ReplicatorStep) -> Result<(), Problem> {
             offer.volumes.iter().try_for_each(validate_volume)
         }
         Look | Renew | Open | Take | Discard { .. } | Delivered { .. } => Ok(()),
-        Dismiss { .. } | Advance { .. } | Commit { .. } => Ok(()),
+        Dismiss { .. } | Advance { .. } | Commit { .. } | Abandon => Ok(()),
     }
 }

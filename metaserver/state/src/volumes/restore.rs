@@ -80,7 +80,7 @@ impl State {
 
     /// Makes the project's stuck restores of the same content read from `source`.
     pub(crate) fn redirect_restores(&mut self, source: &RestoreSource, pattern: &Volume, reports: &RestoreReports) {
-        let stuck: Vec<VolumeId> = self.backups_of(source).filter(|id| reports.stuck.contains(id)).collect();
+        let stuck: Vec<VolumeId> = self.backups_of(&source.content).filter(|id| reports.stuck.contains(id)).collect();
         for id in stuck {
             let (volume, history) = (&self.tables.volumes[&id], self.tables.volumes[&id].history());
             let is_other = history.restore.as_ref().is_some_and(|current| current.repository != source.repository);
@@ -93,13 +93,9 @@ impl State {
     }
 
     /// The hidden volumes that hold this content.
-    pub fn backups_of<'a>(&'a self, source: &'a RestoreSource) -> impl Iterator<Item = VolumeId> + 'a {
+    pub fn backups_of<'a>(&'a self, content: &'a str) -> impl Iterator<Item = VolumeId> + 'a {
         let restore = |id: &VolumeId| self.tables.volumes.get(id)?.history().restore.as_ref();
-        self.index
-            .backups
-            .iter()
-            .copied()
-            .filter(move |id| restore(id).is_some_and(|has| has.content == source.content))
+        self.index.backups.iter().copied().filter(move |id| restore(id).is_some_and(|has| has.content == content))
     }
 
     /// A backup that the cluster does not have yet; whoever calls this makes clones of it at once.

@@ -283,7 +283,7 @@ fn a_change_of_class_needs_room_for_the_packs() {
         weights.bytes.values_mut().for_each(|bytes| *bytes = 4096);
         weights.around.used.values_mut().for_each(|used| *used = 80 * CHUNK_SIZE - free);
         let change = levee_meta_state::OnVolume { name: "v".into(), request: request.clone() };
-        state.freeze().check_storage_room(&change, &weights).is_ok()
+        state.freeze().check_storage_room(&change, &weights, 80).is_ok()
     };
     assert_eq!([1 << 20, 8 << 20].map(fits), [false, true]);
 }

@@ -100,6 +100,17 @@ fn users_neither_see_nor_attach_a_recovery_point() {
 }
 
 #[test]
+fn an_abandoned_transfer_is_rolled_back_to_the_point_which_stays() {
+    let mut site = Site::standby();
+    let hidden = |site: &Site| site.state.volume_versions("v").unwrap().view.hidden;
+    assert!(hidden(&site).is_empty());
+    let group = site.step(ReplicatorStep::Abandon).unwrap();
+    assert_eq!((group.state.points, group.state.receiving), (vec![uuid(6)], None));
+    assert!(!hidden(&site).is_empty());
+    site.state.apply(&on(PromoteGroup { force: true, ..PromoteGroup::default() })).unwrap();
+}
+
+#[test]
 fn an_unfinished_import_gets_no_recovery_point() {
     let mut site = Site::primary();
     let request = BeginJob { id: uuid(1), kind: JobKind::Import, by: "levee".into(), stream: None };

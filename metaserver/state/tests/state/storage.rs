@@ -141,7 +141,7 @@ fn forecast(state: &State, command: &OnVolume<UpdateVolume>, hdd_used: u64, copy
     let used = disks_of(state, DiskClass::Hdd).into_iter().map(|id| (id, hdd_used)).collect();
     let bytes = (0..CHUNKS).flat_map(|index| chunk(state, index).replicas).map(|place| (place.replica, copy)).collect();
     let around = Surroundings { alive: everyone(state), full: BTreeSet::new(), used };
-    state.freeze().check_storage_room(command, &Weights { around, bytes, load: BTreeMap::new() })
+    state.freeze().check_storage_room(command, &Weights { around, bytes, load: BTreeMap::new() }, 80)
 }
 
 #[test]

@@ -208,6 +208,7 @@ pub fn step(world: &World, step: &ReplicatorStep, group: &GroupProgress) {
         ReplicatorStep::Commit { .. } => world.reach("a point arrived"),
         ReplicatorStep::Confirm { .. } => world.reach("an idle point was confirmed"),
         ReplicatorStep::Discard { .. } => world.reach("an unreadable point was discarded"),
+        ReplicatorStep::Abandon => world.reach("a transfer did not fit"),
         ReplicatorStep::Dismiss { .. } => world.reach("the standby lost a member"),
         _ => {}
     }

@@ -36,7 +36,11 @@ pub async fn run(world: Rc<World>) {
             _ if has_salvages => _ = salvage(&world, site),
             // In the other seeds, the sites always share a point.
             _ if longest_ms % 3 == 0 => give_up_points(&world, site),
-            _ => {}
+            _ => {
+                world.full_site.set(Some(site));
+                let own = world.clone();
+                later(&world, 40_000, move || own.full_site.set(None));
+            }
         }
     }
 }

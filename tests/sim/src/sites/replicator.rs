@@ -46,6 +46,10 @@ pub fn start(world: &Rc<World>, site: usize, node: usize) {
     });
 }
 
+fn full() -> Error {
+    Error::new(ErrorKind::Full, "the disks are full")
+}
+
 fn ranges(blocks: impl IntoIterator<Item = u64>) -> Vec<ByteRange> {
     blocks.into_iter().map(|block| ByteRange { offset: block * BLOCK, length: BLOCK }).collect()
 }
@@ -147,6 +151,12 @@ impl Site for Replicator {
         Ok(DataMap { ranges: ranges(blocks.filter(|block| (offset..end).contains(&(block * BLOCK)))), end })
     }
 
+    async fn check_room(&self, _: &BulkWrite) -> Result<()> {
+        self.world.latency().await;
+        // Bounds often do not fit where the data does.
+        if self.world.is_full(self.site) || self.world.fails(4) { Err(full()) } else { Ok(()) }
+    }
+
     async fn open(&self, name: &str) -> Result<Socket> {
         self.world.pause(if self.world.fails(10) { 8000 } else { 20 }).await;
         self.served(name).await?;
@@ -207,7 +217,10 @@ impl Disk for Socket {
         Ok(data)
     }
 
-    async fn write(&mut self, batch: Batch) -> Result<()> {
+    async fn write(&mut self, batch: Batch, _: bool) -> Result<()> {
+        if self.world.is_full(self.gateway.site) || self.world.fails(15) {
+            return Err(full());
+        }
         let mut values = batch.data.chunks(BLOCK as usize).map(|block| u64::from_le_bytes(block.as_chunks().0[0]));
         for run in &batch.runs {
             self.world.latency().await;

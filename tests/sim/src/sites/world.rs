@@ -25,6 +25,8 @@ pub struct World {
     pub replicators: RefCell<BTreeMap<(usize, usize), Process>>,
     pub wires: RefCell<Vec<Weak<Wire>>>,
     pub is_partitioned: Cell<bool>,
+    /// The site whose disks are full.
+    pub full_site: Cell<Option<usize>>,
     /// Faults, guests and the random operator have ended.
     pub is_calm: Cell<bool>,
     pub ledger: RefCell<Ledger>,
@@ -44,6 +46,7 @@ impl World {
             replicators: RefCell::default(),
             wires: RefCell::default(),
             is_partitioned: Cell::new(false),
+            full_site: Cell::new(None),
             is_calm: Cell::new(false),
             ledger: RefCell::default(),
             writes: Cell::new(0),
@@ -65,6 +68,10 @@ impl World {
     /// The same for a fault.
     pub fn fails(&self, one_in: u64) -> bool {
         !self.is_calm.get() && self.one_in(one_in)
+    }
+
+    pub fn is_full(&self, site: usize) -> bool {
+        !self.is_calm.get() && self.full_site.get() == Some(site)
     }
 
     pub fn pick<T>(&self, mut items: Vec<T>) -> Option<T> {

@@ -1,6 +1,7 @@
 //! `levee snapshot export-diff` and `import-diff`: a volume follows one in another cluster, without a repository
 //! between them.
 
+use super::room;
 use crate::cli::Place;
 use crate::errors::Usage;
 use crate::output::{Output, shown_on};
@@ -95,6 +96,7 @@ async fn describe(
         to_uuid: newer.uuid,
         from_content: older.and_then(|older| older.content),
         to_content: newer.content,
+        data: None,
     })
 }
 
@@ -118,6 +120,17 @@ fn cut(part: &mut ByteRange, after: u64, size: u64) -> bool {
     part.length > 0
 }
 
+/// The bytes that are in both lists, each of which is in order.
+fn overlap(parts: &[ByteRange], mapped: &[ByteRange]) -> u64 {
+    let end = |range: &ByteRange| range.offset + range.length;
+    let of = |part: &ByteRange| -> u64 {
+        let later = &mapped[mapped.partition_point(|range| end(range) <= part.offset)..];
+        let within = later.iter().take_while(|range| range.offset < end(part));
+        within.map(|range| end(range).min(end(part)) - range.offset.max(part.offset)).sum()
+    };
+    parts.iter().map(of).sum()
+}
+
 /// Reads parts of a snapshot, or all that it holds. Returns how much that was, and the result of writing it. The
 /// attachment must not wait for a slow receiver: without a connection, other commands take it for abandoned.
 async fn send(
@@ -135,8 +148,10 @@ async fn send(
     let inner = job.clone();
     let sent = borrow.run(&mut signals, &job, move |borrowed| {
         let everything = vec![ByteRange { offset: 0, length: header.size }];
-        let mut parts = parts.or(borrowed.mapped).unwrap_or(everything);
+        let mapped = borrowed.mapped.unwrap_or(everything);
+        let mut parts = parts.unwrap_or_else(|| mapped.clone());
         parts.retain_mut(|part| cut(part, header.after, header.size));
+        let header = Header { data: Some(overlap(&parts, &mapped)), ..header };
         let length = parts.iter().map(|part| part.length).sum();
         inner.begin(length);
         let of = |part: &ByteRange| part.offset / REGION..=(part.offset + part.length - 1) / REGION;
@@ -163,10 +178,16 @@ pub async fn import(
 ) -> anyhow::Result<()> {
     let header = tokio::task::spawn_blocking(|| stream::read_header(&mut stdin().lock())).await??;
     let volume = meta.volume(name).await?;
+    let write = room::adding(&volume, header.data.unwrap_or(BLOCK as u64));
+    // A stream that starts over frees or overwrites an unknown amount. It pauses if the rest does not fit.
+    let starts_over = volume.unfinished_import().is_some() && header.after == 0;
     let (volume, base) = prepare(meta, volume, &header, trust_base, place, out).await?;
+    if !starts_over {
+        meta.check_bulk_write(&write).await.with_context(|| format!("volume '{name}' is unchanged"))?;
+    }
     let mut signals = Signals::install()?;
     let job = out.job(format!("bringing {name} to {}", header.to));
-    let borrow = Borrow { base, ..Borrow::to_overwrite(meta, &volume, place.into()) };
+    let borrow = Borrow { base, needs_map: false, ..Borrow::to_overwrite(meta, &volume, place.into()) };
     let taken = SnapshotName { volume: name.into(), snapshot: header.to.clone() };
     let (inner, content) = (job.clone(), header.to_content.or(header.to_uuid).unwrap_or_default());
     let (is_resumed, is_identified) = (header.after > 0, header.to_uuid.is_some());
@@ -286,6 +307,13 @@ async fn start_over(meta: &MetaClient, volume: &VolumeInfo, base: &SnapshotName)
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn discarded_parts_do_not_count_as_data() {
+        let (parts, mapped) =
+            ([0..10, 20..30, 40..50].map(ByteRange::from), [5..22, 24..26, 60..70].map(ByteRange::from));
+        assert_eq!([overlap(&parts, &mapped), overlap(&parts, &[]), overlap(&parts, &parts)], [9, 0, 30]);
+    }
 
     #[test]
     fn snapshots_without_recorded_content_are_compared_by_uuid() {

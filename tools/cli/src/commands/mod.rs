@@ -41,6 +41,7 @@ pub mod rebalance;
 pub mod redundancy;
 pub mod replace;
 pub mod replication;
+pub mod room;
 pub mod salvage;
 pub mod schedule;
 pub mod schedule_freeze;

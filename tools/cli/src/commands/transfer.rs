@@ -7,6 +7,7 @@ mod target;
 pub use source::open;
 pub use target::{Target, format_of};
 
+use super::room;
 use crate::cli::{Place, SourceFile, VolumeExport, VolumeImport};
 use crate::output::Output;
 use anyhow::{Context, ensure};
@@ -15,8 +16,8 @@ use levee_host::job::{is_disposable, this_command};
 use levee_host::progress::Update;
 use levee_host::settings::min_copies_for;
 use levee_host::signals::Signals;
-use levee_host::temporary_attach::Borrow;
-use levee_host::transfer::{self, Moved};
+use levee_host::temporary_attach::{Borrow, Borrowed};
+use levee_host::transfer::{self, Difference, Moved};
 use levee_image::{Format, Image};
 use levee_proto::BLOCK_SIZE;
 use levee_proto::api::{CreateVolume, JobKind, ProblemKind, VolumeInfo, VolumeOptions};
@@ -184,16 +185,41 @@ pub async fn fill(
     place: &Place,
     out: &Output,
 ) -> anyhow::Result<Moved> {
+    let (image, volume) = check_room(meta, signals, image, volume, place, out).await?;
     let job = out.job(format!("importing {}", volume.name));
-    let borrow = Borrow { goes_on, ..Borrow::to_overwrite(meta, volume, place.into()) };
-    let (size, inner) = (volume.size, job.clone());
-    let outcome = borrow.run(signals, &job, move |borrowed| {
-        inner.begin(size);
-        transfer::fill(image, &borrowed.socket, borrowed.fresh, &inner)
-    });
+    let (borrow, inner) = (Borrow { goes_on, ..Borrow::to_overwrite(meta, &volume, place.into()) }, job.clone());
+    let outcome = borrow.run(signals, &job, move |borrowed| transfer::fill(image, borrowed.overwrite(&inner)?, &inner));
     let outcome = outcome.await;
     job.progress.report(Update::Done);
     outcome
+}
+
+/// Refuses an image whose data does not fit. Returns image and volume ready for the import.
+async fn check_room(
+    meta: &MetaClient,
+    signals: &mut Signals,
+    image: Image,
+    volume: &VolumeInfo,
+    place: &Place,
+    out: &Output,
+) -> anyhow::Result<(Image, VolumeInfo)> {
+    if room::fits(meta, &room::adding(volume, image.size())).await? {
+        return Ok((image, volume.clone()));
+    }
+    if image.is_stream() {
+        // Its data cannot be counted. The import pauses if that turns out to be too much.
+        let first_block = Difference { replaced: BLOCK_SIZE as u64, ..Difference::default() };
+        meta.check_bulk_write(&room::overwriting(volume, first_block)).await?;
+        return Ok((image, volume.clone()));
+    }
+    let job = out.job(format!("checking the room for {}", volume.name));
+    let (borrow, inner) = (room::to_compare(meta, volume, place), job.clone());
+    let compare = move |borrowed: Borrowed| transfer::compare(image, borrowed.overwrite(&inner)?, &inner);
+    let compared = borrow.run(signals, &job, compare).await;
+    job.progress.report(Update::Done);
+    let (image, difference) = compared?;
+    meta.check_bulk_write(&room::overwriting(volume, difference)).await?;
+    Ok((image, room::after_comparison(meta, volume).await?))
 }
 
 pub async fn export(meta: &MetaClient, args: &VolumeExport, out: &Output) -> anyhow::Result<()> {

@@ -9,18 +9,22 @@ mod changes;
 mod device;
 mod drain;
 mod fill;
+mod overwrite;
 mod part;
 mod pieces;
 mod read;
+mod space;
 pub mod stream;
 
 pub use changes::read_changes;
 pub use device::{Device, Refused, Socket};
 pub use drain::drain;
-pub use fill::fill;
+pub use fill::{compare, fill};
+pub use overwrite::{Difference, Overwrite};
 pub use part::PartFile;
 pub use pieces::write_pieces;
 pub use read::read_ranges;
+pub use space::{Grants, Paused};
 
 use crate::progress::{Progress, Update};
 use std::sync::Arc;

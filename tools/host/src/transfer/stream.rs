@@ -48,6 +48,9 @@ pub struct Header {
     pub from_content: Option<Uuid>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to_content: Option<Uuid>,
+    /// The bytes of data that follow, at most. Streams of release 0.4.0 do not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data: Option<u64>,
 }
 
 impl Header {

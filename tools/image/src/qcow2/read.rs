@@ -16,6 +16,7 @@ use crate::file::ReadFile;
 pub(crate) trait BackingDisk: Send + Sync {
     fn size(&self) -> u64;
     fn check(&mut self) -> Result<()>;
+    fn rewind(&mut self);
     fn next_data(&mut self, from: u64) -> Result<Option<u64>>;
     fn read(&mut self, offset: u64, into: &mut [u8]) -> Result<()>;
 }
@@ -77,9 +78,14 @@ impl Qcow2Image {
             self.file.require(packed.offset, packed.len, "a compressed cluster")?;
             return Err(error);
         }
-        self.map.rewind();
-        (self.unpacked, self.used, self.expanded, self.packed) = (None, 0, 0, 0);
+        self.rewind();
         self.backing.as_mut().map_or(Ok(()), |backing| backing.check())
+    }
+
+    pub fn rewind(&mut self) {
+        self.map.rewind();
+        (self.empty_below, self.unpacked, self.used, self.expanded, self.packed) = (0..0, None, 0, 0, 0);
+        self.backing.iter_mut().for_each(|backing| backing.rewind());
     }
 
     pub fn next_data(&mut self, from: u64) -> Result<Option<u64>> {

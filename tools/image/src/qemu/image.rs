@@ -112,6 +112,10 @@ impl QemuImage {
         self.file.check_expansion(stored, *expanded)
     }
 
+    pub fn rewind(&mut self) {
+        self.expanded = self.expanded.map(|_| 0);
+    }
+
     pub fn finish(&self) -> Result<()> {
         self.extents.iter().try_for_each(|(extent, _)| extent.finish())
     }

@@ -1,40 +1,50 @@
 //! Reading and writing batches at a volume's socket.
 
-use crate::limits::REPLICATION_STALL;
+use crate::limits::{REPLICATION_PAUSE, REPLICATION_STALL};
 use anyhow::ensure;
+use levee_api_client::MetaClient;
 use levee_host::progress::Progress;
-use levee_host::transfer::{Device, Job, Refused, Socket, read_ranges};
+use levee_host::transfer::{Device, Grants, Job, Paused, Refused, Socket, read_ranges};
 use levee_proto::api::ByteRange;
 use levee_replication::{Batch, Disk, Error, ErrorKind, Result, Run};
 use std::path::PathBuf;
+use std::rc::Rc;
 
 pub struct SocketDisk {
     /// Absent while a thread uses it, and after an error.
     device: Option<Device>,
     job: Job,
+    grants: Grants,
+    meta: Rc<MetaClient>,
+    volume: String,
 }
 
 impl SocketDisk {
-    pub async fn connect(socket: PathBuf) -> anyhow::Result<SocketDisk> {
-        let job = Job::new(Progress::default(), "");
-        let mut device = Device::new(&Socket::connect(socket).await?, &job)?;
+    pub async fn connect(socket: PathBuf, meta: Rc<MetaClient>, volume: &str) -> anyhow::Result<SocketDisk> {
+        let (job, (socket, grants)) = (Job::new(Progress::default(), ""), Socket::connect(socket).await?);
+        let mut device = Device::new(&socket, &job)?;
         device.forbid_reconnects();
-        device.stall_timeout = REPLICATION_STALL;
-        Ok(SocketDisk { device: Some(device), job })
+        (device.stall_timeout, device.pause_timeout) = (REPLICATION_STALL, REPLICATION_PAUSE);
+        Ok(SocketDisk { device: Some(device), job, grants, meta, volume: volume.into() })
     }
+}
 
-    async fn on_thread<T: Send + 'static>(
-        &mut self,
-        work: impl FnOnce(&mut Device) -> anyhow::Result<T> + Send + 'static,
-    ) -> Result<T> {
-        let mut device = self.device.take().ok_or_else(|| Error::failed("an earlier request has failed"))?;
-        let done = tokio::task::spawn_blocking(move || work(&mut device).map(|value| (device, value))).await;
-        let (device, value) = done.map_err(anyhow::Error::from).and_then(|done| done).map_err(|error| {
-            Error::new(if error.is::<Refused>() { ErrorKind::Io } else { ErrorKind::Failed }, format!("{error:#}"))
-        })?;
-        self.device = Some(device);
-        Ok(value)
-    }
+async fn on_thread<T: Send + 'static>(
+    slot: &mut Option<Device>,
+    work: impl FnOnce(&mut Device) -> anyhow::Result<T> + Send + 'static,
+) -> Result<T> {
+    let mut device = slot.take().ok_or_else(|| Error::failed("an earlier request has failed"))?;
+    let done = tokio::task::spawn_blocking(move || work(&mut device).map(|value| (device, value))).await;
+    let (device, value) = done.map_err(anyhow::Error::from).and_then(|done| done).map_err(|error| {
+        let kind = match () {
+            () if error.is::<Refused>() => ErrorKind::Io,
+            () if error.is::<Paused>() => ErrorKind::Full,
+            () => ErrorKind::Failed,
+        };
+        Error::new(kind, format!("{error:#}"))
+    })?;
+    *slot = Some(device);
+    Ok(value)
 }
 
 impl Drop for SocketDisk {
@@ -45,11 +55,14 @@ impl Drop for SocketDisk {
 
 impl Disk for SocketDisk {
     async fn read(&mut self, ranges: Vec<ByteRange>) -> Result<Vec<u8>> {
-        self.on_thread(move |device| read(device, &ranges)).await
+        on_thread(&mut self.device, move |device| read(device, &ranges)).await
     }
 
-    async fn write(&mut self, batch: Batch) -> Result<()> {
-        self.on_thread(move |device| write(device, &batch)).await
+    async fn write(&mut self, batch: Batch, replaces: bool) -> Result<()> {
+        tokio::select! {
+            written = on_thread(&mut self.device, move |device| write(device, &batch)) => written,
+            never = self.grants.serve(&self.meta, &self.volume, replaces) => match never {},
+        }
     }
 }
 
@@ -76,8 +89,5 @@ fn write(device: &mut Device, batch: &Batch) -> anyhow::Result<()> {
         data = rest;
         device.write(start, own)?;
     }
-    while !device.is_idle() {
-        device.turn()?;
-    }
-    Ok(())
+    device.wait_until_idle()
 }

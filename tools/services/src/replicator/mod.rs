@@ -122,9 +122,11 @@ async fn follow_groups(site: &Rc<ClusterSite>, dialer: &Rc<Dialer>, tasks: &mut 
 async fn keep_sending(site: Rc<ClusterSite>, connector: Rc<GroupConnector>, group: SentGroup) {
     let ((first, longest), mut log) = (REPLICATION_RETRY, ProblemLog::default());
     let (mut backoff, mut delay) = (Backoff::new(first, longest), first);
+    let mut while_full = Backoff::new(REPLICATION_FULL_RETRY.0, REPLICATION_FULL_RETRY.1);
     loop {
-        let begun = Instant::now();
-        match send(&*site, &*connector, group.id).await {
+        let (begun, outcome) = (Instant::now(), send(&*site, &*connector, group.id).await);
+        let is_full = outcome.as_ref().is_err_and(|error| error.kind == ErrorKind::Full);
+        match outcome {
             Err(error) if error.kind == ErrorKind::Stopped => return,
             Err(error) => log.warn(format!("group {}: {error}", group.name)),
             Ok(()) => info!("group {}: the other site was promoted", group.name),
@@ -132,7 +134,10 @@ async fn keep_sending(site: Rc<ClusterSite>, connector: Rc<GroupConnector>, grou
         if begun.elapsed() > delay.max(BUSY_PAUSE) {
             backoff.reset();
         }
-        delay = backoff.next_delay();
+        if !is_full {
+            while_full.reset();
+        }
+        delay = if is_full { while_full.next_delay() } else { backoff.next_delay() };
         tokio::select! {
             () = sleep(delay) => {}
             () = connector.wake.notified() => {}

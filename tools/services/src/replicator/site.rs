@@ -8,14 +8,15 @@ use levee_host::served::{Served, Unserved, wait_served};
 use levee_host::{data_map, diff, gateway};
 use levee_proto::Version;
 use levee_proto::api::{
-    ByteRange, DataMap, DiffEvent, DiffVolume, GroupProgress, NodeState, ProblemKind, ReplicatorRequest,
+    BulkWrite, ByteRange, DataMap, DiffEvent, DiffVolume, GroupProgress, NodeState, ProblemKind, ReplicatorRequest,
 };
 use levee_replication::{Error, ErrorKind, Result, Site};
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 pub struct ClusterSite {
-    pub meta: MetaClient,
+    pub meta: Rc<MetaClient>,
     node: String,
     /// For a volume to be served.
     timeout: Duration,
@@ -29,7 +30,7 @@ fn failed(error: impl Into<anyhow::Error>) -> Error {
 
 impl ClusterSite {
     pub fn new(meta: MetaClient, node: String, timeout: Duration, stopping: watch::Receiver<bool>) -> ClusterSite {
-        ClusterSite { meta, node, timeout, started: Instant::now(), stopping }
+        ClusterSite { meta: Rc::new(meta), node, timeout, started: Instant::now(), stopping }
     }
 
     async fn wait_served(&self, name: &str) -> anyhow::Result<Served> {
@@ -106,12 +107,19 @@ impl Site for ClusterSite {
         gateway::find(&self.meta, name).await.map_err(failed)?.client.data_map(name, offset).await.map_err(failed)
     }
 
+    async fn check_room(&self, write: &BulkWrite) -> Result<()> {
+        self.meta.check_bulk_write(write).await.map_err(|error| {
+            let kind = if error.is(ProblemKind::NoSpace) { ErrorKind::Full } else { ErrorKind::Failed };
+            Error { kind, ..failed(error) }
+        })
+    }
+
     async fn open(&self, name: &str) -> Result<SocketDisk> {
         let served = self.wait_served(name).await.map_err(failed)?;
         if served.node != self.node {
             return Err(Error::failed(format!("'{name}' was moved to {}", served.node)));
         }
-        let disk = SocketDisk::connect(served.socket.into()).await;
+        let disk = SocketDisk::connect(served.socket.into(), self.meta.clone(), name).await;
         disk.with_context(|| format!("'{name}' is served by {}, which must run on this host", self.node))
             .map_err(failed)
     }

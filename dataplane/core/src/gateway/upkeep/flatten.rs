@@ -22,6 +22,8 @@ use std::time::Duration;
 
 /// Before what cannot be done is tried again.
 const RETRY: Duration = Duration::from_millis(200);
+/// Between two looks for a grant of space.
+const SPACE_POLL: Duration = Duration::from_millis(50);
 /// Before all is looked through again when an ancestor has a block that no copy of it can read.
 const LOST_RETRY: Duration = Duration::from_secs(60);
 /// Blocks in one write of what guests wait for. Writes of a whole megabyte fill the segments of a log badly.
@@ -86,6 +88,7 @@ impl<R: Runtime, C: Cluster> Flattening<R, C> {
     ) -> Result<(), Failure> {
         let mut from = unit.start;
         while from < unit.end && self.ancestors.have(index) {
+            self.wait_for_space().await?;
             let paced = match priority {
                 Priority::Guest => None,
                 Priority::Background => Some(self.volume.pace.begin_write().await),
@@ -97,9 +100,17 @@ impl<R: Runtime, C: Cluster> Flattening<R, C> {
             if let Some(step) = paced {
                 step.end(copied.as_ref().map_or(0, |blocks| u64::from(*blocks)) * BLOCK_SIZE as u64).await;
             }
-            copied?;
+            self.volume.pace.use_space(u64::from(copied?) * BLOCK_SIZE as u64);
             self.volume.versions.advance(1);
             from = end;
+        }
+        Ok(())
+    }
+
+    async fn wait_for_space(&self) -> Result<(), Stopped> {
+        while !self.volume.pace.has_space() {
+            self.volume.check_stopped()?;
+            self.volume.pause(SPACE_POLL).await;
         }
         Ok(())
     }

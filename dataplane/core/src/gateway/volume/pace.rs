@@ -9,6 +9,9 @@
 //! While a replica set is being changed, each write waits for the slowest of the members that stay, one of which may
 //! just have been filled: for that moment nothing is copied, so that a disk that others are still copied to does not
 //! hold guests up. The moment is bounded: repair goes on while no meta server answers.
+//!
+//! Flattening and lazy restores also need space that the meta servers grant, so that they leave the last of it to
+//! guests. They wait for it outside of a step, and so hold up no repair.
 
 use crate::ports::Runtime;
 use crate::sync::{Event, timeout};
@@ -54,6 +57,8 @@ pub struct Pace<R> {
     /// Until then no step begins.
     still_until: Cell<Duration>,
     freed: Event,
+    /// Bytes that flattening may still write; none: no limit.
+    space: Cell<Option<u64>>,
 }
 
 /// No step begins while it lives, within bounds.
@@ -96,6 +101,7 @@ impl<R: Runtime> Pace<R> {
             next: Cell::default(),
             still_until: Cell::default(),
             freed: Event::new(),
+            space: Cell::default(),
         }
     }
 
@@ -107,6 +113,19 @@ impl<R: Runtime> Pace<R> {
     /// Bytes per second that background work of this volume may move; none: no limit.
     pub fn set_rate(&self, rate: Option<u64>) {
         self.rate.set(rate.filter(|r| *r > 0));
+    }
+
+    /// Replaces the grant.
+    pub fn set_space(&self, bytes: Option<u64>) {
+        self.space.set(bytes);
+    }
+
+    pub fn has_space(&self) -> bool {
+        self.space.get() != Some(0)
+    }
+
+    pub fn use_space(&self, bytes: u64) {
+        self.space.set(self.space.get().map(|left| left.saturating_sub(bytes)));
     }
 
     fn is_busy(&self, now: Duration) -> bool {

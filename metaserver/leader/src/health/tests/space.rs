@@ -57,14 +57,27 @@ fn thin_chunks_overcommit_disks_up_to_the_bound_with_warnings_before_it() {
 }
 
 #[test]
-fn copies_count_as_whole_chunks_until_they_are_reported_complete() {
+fn a_burst_of_new_chunks_is_placed_before_any_is_reported() {
     let mut scene = Scene::well();
-    scene.allocate_empty(20);
+    (1..=3).for_each(|node| scene.fill(node, 0, 0, 0));
+    assert_eq!(scene.allocate(100), 100);
+    (1..=3).for_each(|node| scene.fill(node, 9 * CHUNK_SIZE, 100, 90));
+    assert_eq!(scene.allocate(101), 100, "the free bytes hold no chunk");
+    assert_eq!(scene.capacity(), [("chunks".into(), W::Full, Severity::Warning), filling_cluster()]);
+}
+
+fn filling_cluster() -> (String, W, Severity) {
+    ("cluster".into(), W::Filling, Severity::Info)
+}
+
+#[test]
+fn repairs_and_moves_count_copies_as_whole_chunks_until_they_are_reported_complete() {
+    let mut scene = Scene::well();
+    scene.allocate_empty(24);
     (1..=3).for_each(|node| scene.fill(node, 4 * CHUNK_SIZE, 20, 40));
-    assert_eq!(scene.allocate(1000), 25);
-    assert_eq!(scene.capacity(), []);
-    (1..=3).for_each(|node| scene.fill(node, 7 * CHUNK_SIZE, 25, 70));
-    assert_eq!(scene.capacity(), [("chunks".into(), W::Full, Severity::Warning)]);
+    for demand in [Demand::Move, Demand::Repair] {
+        assert_eq!(for_placement(&scene.state, &scene.observed, demand, scene.now).limits[0], (DiskId(1), 25));
+    }
 }
 
 #[test]

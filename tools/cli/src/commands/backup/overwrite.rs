@@ -1,12 +1,13 @@
 //! `levee backup restore --overwrite`: replaces the content of an existing volume.
 //!
-//! A snapshot keeps the former content. The restore is an import to the cluster, so an interrupted one leaves a volume
+//! A snapshot keeps the former content, and shares the blocks that are equal.
+//! The restore is an import to the cluster, so an interrupted one leaves a volume
 //! that cannot be attached until it is repeated or rolled back. Such a volume cannot be snapshotted, and a repetition
 //! keeps the snapshot of the first attempt.
 
-use super::restore::{Restored, except_for, fill};
+use super::restore::{Restored, compare, except_for, fill};
 use crate::cli::Restore;
-use crate::commands::loss;
+use crate::commands::{loss, room};
 use crate::errors::Found;
 use crate::output::Output;
 use anyhow::{Context, Result, bail, ensure};
@@ -26,12 +27,16 @@ pub async fn overwrite(meta: &MetaClient, repository: &Repository, args: &Restor
     let (from, name) = args.name.as_ref().zip(args.volume.as_ref()).context("name a backup and a volume")?;
     let backup = repository.backup(&meta.full_name(&from.to_string()).await?).await?;
     let asked = checked_volume(meta, name, &backup).await?;
-    if !args.partial {
-        // Reads all maps, so that their damage is found before anything is changed.
-        repository.data(&backup).await.with_context(|| not_restored(&backup))?;
-    }
+    // Reads all maps, so that their damage is found before anything is changed.
+    let data = match args.partial {
+        true => backup.disk.size,
+        false => repository.data(&backup).await.with_context(|| not_restored(&backup))?,
+    };
     let kept = if is_unfinished(&asked) { "" } else { "; a snapshot keeps its content" };
     out.confirm(async { Ok(format!("This overwrites {} with {}{kept}", loss::content(&asked), backup.name)) }).await?;
+    if !room::fits(meta, &room::adding(&asked, data)).await? {
+        check_difference(meta, repository, &backup, &asked, args, out).await.with_context(|| not_restored(&backup))?;
+    }
     // A guest may have started while the question was open.
     let before = checked_volume(meta, name, &backup).await?;
     ensure!(before.id == asked.id, "volume '{name}' was replaced meanwhile");
@@ -58,6 +63,24 @@ pub async fn overwrite(meta: &MetaClient, repository: &Repository, args: &Restor
         [except_for(done, &missing)].into_iter().chain(rest).chain(undo).collect::<Vec<_>>().join("\n")
     })?;
     Restored::Fully(Box::new(volume), missing).check_complete().map_err(Found::after_document)
+}
+
+/// Refuses the restore if the blocks that differ do not fit.
+async fn check_difference(
+    meta: &MetaClient,
+    repository: &Repository,
+    backup: &Backup,
+    volume: &VolumeInfo,
+    args: &Restore,
+    out: &Output,
+) -> Result<()> {
+    let difference = compare(meta, repository, backup, volume, args, out).await?;
+    let write = match is_unfinished(volume) {
+        true => room::overwriting(volume, difference),
+        // The snapshot will keep all that is replaced.
+        false => room::adding(volume, difference.added + difference.replaced),
+    };
+    Ok(meta.check_bulk_write(&write).await?)
 }
 
 fn not_restored(backup: &Backup) -> String {

@@ -4,8 +4,8 @@ use super::create::QUEUE;
 use super::plan::{Plan, volume_type};
 use super::settings::{Settings, is_missing_project};
 use crate::cli::{Preheat, Restore};
-use crate::commands::image;
 use crate::commands::volume::family;
+use crate::commands::{image, room};
 use crate::errors::{Found, Usage, kind};
 use crate::output::Output;
 use anyhow::{Context, ensure};
@@ -15,8 +15,8 @@ use levee_host::job::is_disposable;
 use levee_host::progress::Update;
 use levee_host::settings::min_copies_for;
 use levee_host::signals::Signals;
-use levee_host::temporary_attach::Borrow;
-use levee_host::transfer::{self, Device, Job, Socket};
+use levee_host::temporary_attach::{Borrow, Borrowed};
+use levee_host::transfer::{self, Difference, Job, Overwrite};
 use levee_image::data_runs;
 use levee_proto::api::*;
 use levee_proto::units::show_size;
@@ -113,7 +113,11 @@ pub async fn carry_out(
         let request = CreateVolume { name: name.clone(), size, copies: Some(copies), min_copies, class, options };
         let mut volume = meta.create_volume(&request).await?;
         volume = set_identity(meta, &name, identity, out).await.unwrap_or(volume);
-        let missing = match fill(meta, repository, backup, &volume, args, out).await {
+        let filled = async {
+            check_room(meta, repository, backup, room::adding(&volume, backup.disk.size)).await?;
+            fill(meta, repository, backup, &volume, args, out).await
+        };
+        let missing = match filled.await {
             Ok(missing) => missing,
             Err(e) => {
                 let left =
@@ -131,6 +135,21 @@ pub async fn carry_out(
         meta.set_volume_qos(&name, &limits).await.with_context(|| format!("{name} is restored, but not its limits"))?;
     }
     Ok(restored)
+}
+
+/// Refuses a backup whose data does not fit. `write` has the size of its disk.
+async fn check_room(
+    meta: &MetaClient,
+    repository: &Repository,
+    backup: &Backup,
+    write: BulkWrite,
+) -> anyhow::Result<()> {
+    if !room::fits(meta, &write).await? {
+        // Damaged maps are for the restore to report, or to skip.
+        let bytes = repository.data(backup).await.unwrap_or(BLOCK as u64);
+        meta.check_bulk_write(&BulkWrite { bytes, ..write }).await?;
+    }
+    Ok(())
 }
 
 async fn set_identity(
@@ -206,6 +225,13 @@ async fn begin(
     request.from.volume = plain_name(&request.from.volume).into();
     let (content, size) = (backup.content()?, backup.disk.size);
     request.options.encrypt |= backup.disk.encrypted;
+    let copies = request.copies.unwrap_or(DEFAULT_COPIES);
+    let write = BulkWrite { bytes: size, copies, content: Some(content.clone()), ..BulkWrite::default() };
+    if let Err(error) = check_room(meta, repository, &backup, write).await {
+        // It expires otherwise.
+        let _ = repository.end_restore(id).await;
+        return Err(error.context(format!("{name} is not restored")));
+    }
     request.restore = Some(RestoreSource { repository: repository.address(), id, content, size });
     let created = meta.create_clones(&request).await;
     // Whether it took effect is not always known. The repository forgets by itself what nobody goes on with.
@@ -291,19 +317,53 @@ pub async fn fill(
     args: &Restore,
     out: &Output,
 ) -> anyhow::Result<Vec<ByteRange>> {
-    let mut signals = Signals::install()?;
     let job = out.job(format!("restoring {}", volume.name));
-    let borrow = Borrow::to_overwrite(meta, volume, (&args.place).into());
+    let borrow = Borrow { needs_map: args.overwrite, ..Borrow::to_overwrite(meta, volume, (&args.place).into()) };
+    let (inner, overwrite) = (job.clone(), args.overwrite);
+    let write = move |borrowed: Borrowed, pieces, check: &CheckWhole| match overwrite {
+        true => replace(borrowed.overwrite(&inner)?, pieces, check, &inner).map(drop),
+        false => transfer::write_pieces(&borrowed.socket, pieces, &inner).and_then(|()| check()),
+    };
+    Ok(read_into(repository, backup, &borrow, args, &job, write).await?.1)
+}
+
+/// What an overwrite of the volume with the backup would change.
+pub async fn compare(
+    meta: &MetaClient,
+    repository: &Repository,
+    backup: &Backup,
+    volume: &VolumeInfo,
+    args: &Restore,
+    out: &Output,
+) -> anyhow::Result<Difference> {
+    let job = out.job(format!("checking the room for {}", volume.name));
+    let (borrow, inner) = (room::to_compare(meta, volume, &args.place), job.clone());
+    let count = move |borrowed: Borrowed, pieces, check: &CheckWhole| {
+        replace(borrowed.overwrite(&inner)?.dry_run(), pieces, check, &inner)
+    };
+    Ok(read_into(repository, backup, &borrow, args, &job, count).await?.0)
+}
+
+/// Fails if the pieces have ended early.
+type CheckWhole = dyn Fn() -> anyhow::Result<()>;
+
+/// Passes the backup's pieces to `work`. Returns its result, and the ranges that were skipped.
+async fn read_into<T: Send + 'static>(
+    repository: &Repository,
+    backup: &Backup,
+    borrow: &Borrow<'_>,
+    args: &Restore,
+    job: &Job,
+    work: impl FnOnce(Borrowed, Receiver<Piece>, &CheckWhole) -> anyhow::Result<T> + Send + 'static,
+) -> anyhow::Result<(T, Vec<ByteRange>)> {
+    let mut signals = Signals::install()?;
     let (on_damage, overwrite) = (if args.partial { OnDamage::Skip } else { OnDamage::Fail }, args.overwrite);
     let (sender, pieces) = channel(QUEUE);
     let is_whole = Arc::new(AtomicBool::new(false));
-    let (inner, known) = (job.clone(), is_whole.clone());
-    let written = borrow.run(&mut signals, &job, move |borrowed| {
-        let check = || known.load(Ordering::Acquire).then_some(()).context("not all of the backup could be read");
-        match overwrite {
-            true => replace(&borrowed.socket, pieces, check, &inner),
-            false => transfer::write_pieces(&borrowed.socket, pieces, &inner).and_then(|()| check()),
-        }
+    let known = is_whole.clone();
+    let written = borrow.run(&mut signals, job, move |borrowed| {
+        let check = move || known.load(Ordering::Acquire).then_some(()).context("not all of the backup could be read");
+        work(borrowed, pieces, &check)
     });
     let read = async {
         // Writing ends only when it is known whether everything was read.
@@ -319,36 +379,31 @@ pub async fn fill(
     let (written, read) = tokio::join!(written, read);
     job.progress.report(Update::Done);
     let missing = read?;
-    written.map(|()| missing.into_iter().map(ByteRange::from).collect())
+    written.map(|done| (done, missing.into_iter().map(ByteRange::from).collect()))
 }
 
-/// Writes ascending pieces, and zeros everywhere else. `check_whole` fails if the pieces have ended early.
+/// Gives the target ascending pieces, and zeros everywhere else.
 fn replace(
-    socket: &Socket,
+    mut target: Overwrite,
     mut pieces: Receiver<Piece>,
-    check_whole: impl Fn() -> anyhow::Result<()>,
+    check_whole: &CheckWhole,
     job: &Job,
-) -> anyhow::Result<()> {
-    let (mut device, mut done) = (Device::new(socket, job)?, 0);
-    let size = device.capacity();
-    job.begin(size);
+) -> anyhow::Result<Difference> {
+    job.begin(target.capacity());
     loop {
         let next =
-            if device.is_idle() { pieces.blocking_recv().ok_or(TryRecvError::Disconnected) } else { pieces.try_recv() };
+            if target.is_idle() { pieces.blocking_recv().ok_or(TryRecvError::Disconnected) } else { pieces.try_recv() };
         match next {
             Ok(Piece { offset, bytes }) => {
                 for run in data_runs(&bytes, BLOCK) {
-                    device.zero(done, offset + run.start as u64)?;
-                    done = offset + run.end as u64;
-                    device.write(offset + run.start as u64, &bytes[run])?;
+                    target.put(offset + run.start as u64, &bytes[run])?;
                 }
-                job.progress.report(Update::Position(done));
+                job.progress.report(Update::Position(offset + bytes.len() as u64));
             }
-            Err(TryRecvError::Empty) => drop(device.turn()?),
+            Err(TryRecvError::Empty) => target.turn()?,
             Err(TryRecvError::Disconnected) => break,
         }
     }
     check_whole()?;
-    device.zero(done, size)?;
-    device.finish()
+    target.finish()
 }

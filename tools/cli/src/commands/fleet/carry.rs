@@ -19,6 +19,10 @@ pub async fn prepare(source: &Cluster, target: &Cluster, volume: &VolumeInfo) ->
     }
     let (nodes, copies) = (Disks::of(&target.meta).await?.nodes_with(None), volume.copies);
     ensure!(nodes >= copies, "volume '{name}' has {copies} copies, but cluster '{to}' has disks in {nodes} nodes");
+    // The transfer has the last word: it knows the standby's class, and what a clone inherits.
+    let bytes = source.meta.measured_volume(name).await?.space.map_or(0, |space| space.stored.min(volume.size));
+    let write = BulkWrite { bytes, copies, ..BulkWrite::default() };
+    target.meta.check_bulk_write(&write).await.with_context(|| format!("cluster '{to}' has no room for '{name}'"))?;
     let settings = Settings::of_volume(&source.meta, volume).await?;
     let Some(own) = &settings.volume_type else { return Ok(()) };
     create_type(&target.meta, Some(own))
