@@ -2,7 +2,7 @@
 
 .PHONY: soak upgrade-test install-test fuzz-api fuzz-ports daemons-faults backup-faults failover-faults migrate-faults \
 	libvirt-faults csi-faults cinder-faults export-faults postgresql-faults rocksdb-faults iscsi-faults multipath-faults \
-	csi-short csi-page guest-uefi
+	two-hosts-faults csi-short csi-page guest-uefi
 
 daemons-faults: build deps ## Do N rounds of faults to a cluster under verified load; SEED repeats them, KINDS chooses
 	$(BIN)/levee-faults --rounds $(N) --seed $(SEED) $(if $(KINDS),--kinds $(KINDS)) --nodes 5 --cores 2 --dir $(TARGET)/faults \
@@ -30,6 +30,9 @@ backup-faults: build deps ## Make backups while everything that they need is kil
 
 failover-faults: build deps ## Kill and freeze nodes ROUNDS times (50) under clients that follow their volumes (root)
 	tests/e2e/failover/failover-test $(or $(ROUNDS),50)
+
+two-hosts-faults: build deps ## Kill or cut off one of two hosts or their witness ROUNDS times (20) under verifying guests (root)
+	ROUNDS=$(or $(ROUNDS),20) tests/e2e/run --only two-hosts
 
 migrate-faults: build deps ## Migrate a verifying guest ROUNDS times (50) while daemons, QEMUs and the leader are killed
 	tests/e2e/migration/migrate-test $(or $(ROUNDS),50)

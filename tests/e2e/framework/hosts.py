@@ -109,12 +109,12 @@ class Host:
             "--data", f"{self.address}:{DATA_PORT}", "--sockets", self.folder / "sock", "--guest-memory", "64M", "--shared-cache", "0"])
         self.stored.start()
 
-    def make_meta(self, number, *more):
+    def make_meta(self, number, *more, repair_after=REPAIR_AFTER_S):
         folder = self.folder / f"meta-{number}"
         words = [
             self.cluster.bin / "levee-metad", "--id", number, "--listen", f"{self.address}:{META_PORT}", "--dir", folder,
             "--credentials", self.credentials("meta"),
-            "--down-after", DOWN_AFTER_S, "--repair-after", REPAIR_AFTER_S, "--repair-rate", REPAIR_RATE, *more]
+            "--down-after", DOWN_AFTER_S, "--repair-after", repair_after, "--repair-rate", REPAIR_RATE, *more]
         self.meta = Daemon(f"meta server {number}", self.namespace, words, self.cluster.log(f"meta-{self.name}"))
         self.meta.id, self.meta.folder = number, folder
         return self.meta
@@ -142,11 +142,13 @@ class Cluster:
     def __getitem__(self, name):
         return self.hosts[name]
 
-    def found(self):
-        """Makes the CA, the admin token, and the credentials of the hosts that have a meta server."""
+    def found(self, nodes=None):
+        """Makes the CA, the admin token, and the credentials of the hosts that have a meta server. The first `nodes` store data."""
         hosts = list(self.hosts.values())[:self.meta_hosts]
-        nodes = [f"--node={host.name}={host.address}:/dev/sdb" for host in hosts]
+        nodes = [f"--node={host.name}={host.address}:/dev/sdb" for host in hosts[:nodes]]
         self.levee("init", "--meta", ",".join(host.address for host in hosts), *nodes, "--out", self.init)
+        for witness in hosts[len(nodes):]:
+            (self.init / f"meta-{witness.number}").rename(self.init / witness.name)
         self.watch_with((self.init / "admin.token").read_text(encoding="ascii"))
 
     def watch_with(self, token):

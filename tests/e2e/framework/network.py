@@ -78,6 +78,13 @@ class Network:
                 made.append(rule)
         return made
 
+    def unplug(self, number):
+        """Takes a host's port off the bridge. The host keeps its carrier, and reaches nobody."""
+        ip("link", "set", f"{self.prefix}h{number}", "nomaster")
+
+    def plug(self, number):
+        ip("link", "set", f"{self.prefix}h{number}", "master", f"{self.prefix}b")
+
     def mend(self, cut):
         for namespace, priority in cut:
             ip("-n", namespace, "rule", "del", "pref", priority)

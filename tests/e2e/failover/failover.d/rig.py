@@ -29,9 +29,7 @@ class Rig(Cluster):
         peers = ",".join(f"{n}={url}" for n, url in enumerate(self.urls(), 1))
         for host in list(self.hosts.values())[:3]:
             host.format("disk", size="5G")
-            meta = host.make_meta(host.number, "--peers", peers)
-            meta.words[meta.words.index("--repair-after") + 1] = "1h"
-            meta.start()
+            host.make_meta(host.number, "--peers", peers, repair_after="1h").start()
         self.leader()
         self["h4"].invite("node", "h4")
         addresses = [host.address for host in self.hosts.values()]

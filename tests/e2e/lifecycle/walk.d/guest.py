@@ -30,6 +30,8 @@ class Guest(threading.Thread):
         self.chunks = size // CHUNK
         self.random = random.Random(seed)
         self.generations = {}
+        # The offset of a write that was in flight when the guest stopped.
+        self.unacknowledged = None
         self.stopping = threading.Event()
         self.lock = threading.Lock()
         self.begun = None
@@ -65,6 +67,7 @@ class Guest(threading.Thread):
         if writes:
             status, _ = self.request(vhost.WRITE, offset, data=block_of(offset, generation + 1))
             self.generations[offset] = generation + 1
+            self.unacknowledged = offset if status is None else None
         else:
             status, data = self.request(vhost.READ, offset, length=BLOCK)
             if status == 0 and data != block_of(offset, generation):
