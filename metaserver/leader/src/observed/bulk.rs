@@ -12,7 +12,7 @@
 use super::reports::{Observed, fullest_percent, used_percent};
 use crate::Moment;
 use crate::limits::{BULK_MARGIN_PERCENT, HIGHEST_BULK_PERCENT, MAX_GRANT, MIN_GRANT};
-use levee_meta_state::{Disk, Node, State, Volume};
+use levee_meta_state::{Disk, Node, NodeSpace, State, Volume, spread_room};
 use levee_proto::api::*;
 use levee_proto::units::show_size;
 use levee_proto::{DiskId, NodeId, VolumeId};
@@ -83,26 +83,10 @@ fn room(state: &State, observed: &Observed, copies: u8, class: Option<DiskClass>
             *sum = sum.saturating_add(disk_room(observed, id, disk, percent));
         }
     }
-    // Copies are spread over as many nodes, racks and zones as there are. A node without a name for one is its own.
-    let domains: [fn(&Node) -> Option<&str>; 3] = [|_| None, |node| node.rack.as_deref(), |node| node.zone.as_deref()];
-    let fit_in = |domain: fn(&Node) -> Option<&str>| {
-        let mut sums = BTreeMap::<_, u64>::new();
-        for (id, free) in &nodes {
-            let sum = sums.entry(state.node(*id).and_then(domain).ok_or(*id)).or_default();
-            *sum = sum.saturating_add(*free);
-        }
-        fit(sums.into_values().collect(), copies.into())
-    };
+    let space = |(id, free)| NodeSpace { location: state.node(id).map(Node::location).unwrap_or_default(), free };
+    let nodes: Vec<_> = nodes.into_iter().map(space).collect();
     // Without any disk, the writer fails for a better reason.
-    domains.into_iter().filter_map(fit_in).min().unwrap_or(u64::MAX)
-}
-
-/// The data that fits into failure domains of these sizes, with one copy in each of as many as possible.
-fn fit(mut sizes: Vec<u64>, copies: usize) -> Option<u64> {
-    sizes.sort_unstable_by(|a, b| b.cmp(a));
-    let copies = copies.min(sizes.len());
-    let without = |largest: usize| sizes[largest..].iter().copied().fold(0, u64::saturating_add);
-    (0..copies).map(|largest| without(largest) / (copies - largest) as u64).min()
+    if nodes.is_empty() { u64::MAX } else { spread_room(&nodes, nodes.len().min(copies.into())) }
 }
 
 /// Refuses a write that does not fit.

@@ -98,7 +98,7 @@ Examples:
     /// Move volumes to the trash; they must be detached, and have no snapshots
     #[command(after_help = "\
 The name is free at once. `levee volume undelete` brings a volume back until it is purged from the trash: after 24 \
-hours by default, or earlier if its space is needed.
+hours by default, or earlier if its project needs the space.
 
 With several names or --count, each volume is deleted on its own; the exit status is 1 if any could not be deleted.
 

@@ -16,16 +16,6 @@ use levee_proto::{Epoch, ReplicaId, Seq};
 /// All of one repair. Earlier entries cannot be lost without it.
 const MAX_LATE: usize = MAX_BLOCKS as usize;
 
-#[derive(Default)]
-pub struct LateEntries {
-    /// The oldest first.
-    entries: Vec<BlockEntry>,
-    /// Writes with this counter or a larger one were sent after they were stored.
-    next: u64,
-    /// The member has returned without one of them.
-    pub(super) are_lost: bool,
-}
-
 impl Member {
     /// It has acknowledged a write. `next`: the counter of the chunk's next one.
     #[inline]

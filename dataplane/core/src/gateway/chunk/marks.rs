@@ -1,8 +1,15 @@
 //! The conditions of a chunk that background tasks and reports look for.
 
-use super::quorum::Durability;
 use levee_buffer::List;
 use levee_proto::{DiskId, Epoch, Version};
+
+/// What the meta servers want of the quorums of all chunks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Durability {
+    pub min_copies: u8,
+    /// The volume has two copies, and goes on with one.
+    pub is_pair: bool,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mark {

@@ -1,12 +1,12 @@
 //! One member of a chunk: a replica as the gateway knows it.
 
 use super::entry_set::EntrySet;
-use super::late::LateEntries;
 use super::missing::{Entries, Missing, Replica, Sync};
 use super::write_op::WriteOp;
 use super::writes::Writes;
 use crate::bitmap::BlockSet;
 use levee_proto::api::ReplicaPlace;
+use levee_proto::wire::BlockEntry;
 use levee_proto::{Seq, Version};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -52,6 +52,17 @@ pub struct Member {
     pub(super) owes: Writes,
     /// Of those: the blocks of which it acknowledged something newer.
     overtaken: BTreeMap<Seq, BlockSet>,
+}
+
+/// See `late.rs`.
+#[derive(Default)]
+pub struct LateEntries {
+    /// The oldest first.
+    pub(super) entries: Vec<BlockEntry>,
+    /// Writes with this counter or a larger one were sent after they were stored.
+    pub(super) next: u64,
+    /// The member has returned without one of them.
+    pub(super) are_lost: bool,
 }
 
 impl Member {

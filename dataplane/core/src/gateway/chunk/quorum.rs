@@ -1,6 +1,7 @@
 //! The chunk's write quorum, and the one that it should have: see `upkeep/quorums.rs`.
 
 use super::leaving::Leaving;
+use super::marks::Durability;
 use super::member::Member;
 use super::replica_set::Plan;
 use super::slots::{Slot, Slots};
@@ -8,14 +9,6 @@ use super::state::State;
 use super::{Chunk, Stage};
 use levee_proto::api::WriteQuorum;
 use std::rc::Rc;
-
-/// What the meta servers want of the quorums of all chunks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Durability {
-    pub min_copies: u8,
-    /// The volume has two copies, and goes on with one.
-    pub is_pair: bool,
-}
 
 impl State {
     /// Another quorum that it should have, and the members that are up to date and meet that.

@@ -85,7 +85,7 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         if count > 0 {
             crate::reached!("copies older than the baseline");
             let (volume, node, disk) = (self.volume.name(), session.node, session.disk);
-            error!(%volume, %node, %disk, "{count} copies are older than when all were last complete, and do not count");
+            error!(%volume, %node, %disk, "{count} copies went back in time, and do not count");
         }
     }
 

@@ -64,7 +64,8 @@ pub async fn merge<R: Runtime, C: Cluster>(
     }
     for slot in lacking.iter() {
         crate::reached!("a copy differed from the others");
-        warn!(volume = %volume.name(), chunk = %chunk.id, disk = %chunk.place(slot).disk, "a copy lacks blocks; healing it");
+        let disk = chunk.place(slot).disk;
+        warn!(volume = %volume.name(), chunk = %chunk.id, %disk, "a copy lacks blocks; healing it");
         peers.session_of(chunk, slot).changed.notify();
     }
     Some(lacking)
