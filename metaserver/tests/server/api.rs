@@ -334,7 +334,9 @@ async fn a_map_is_told_from_an_index_on_and_to_the_newest_gateway() {
     let at = c.attach("v", None).await.unwrap().attachment.unwrap();
     let opened = c.open("v", &at, 11).await.unwrap();
     assert!(opened.chunks.is_empty() && !opened.more);
-    let chunks = c.allocate("v", opened.epoch, vec![0, 1, 2, 3]).await.unwrap().chunks;
+    let mut chunks = c.allocate("v", opened.epoch, vec![0, 1, 2, 3]).await.unwrap().chunks;
+    // A map leaves out the usual quorum.
+    chunks.iter_mut().for_each(|chunk| assert!(chunk.quorum.take().is_some()));
     let map = async |query: &str| c.get::<ChunkPage>(&format!("/v1/maps/{id}{query}")).await;
     assert_eq!(map("").await.unwrap(), ChunkPage { chunks: chunks.clone(), more: false });
     assert_eq!(map("?rows=true").await.unwrap(), map("").await.unwrap());

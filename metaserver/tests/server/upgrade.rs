@@ -134,7 +134,7 @@ async fn an_old_state_is_raised_before_the_first_request_also_with_a_member_down
     let c = group.client(1);
     assert_eq!(level(&c).await, MIN_LEVEL);
     assert_eq!(c.get::<ClusterInfo>("/v1/cluster").await.unwrap().cluster, Uuid::from_u128(7));
-    c.register(1, 11).await;
+    c.register_at_once(1, 11).await;
     assert_eq!(level(&c).await, MIN_LEVEL, "the third member may run the previous release");
     group.members[2].start();
     level_becomes(&c, LEVEL).await;

@@ -185,6 +185,7 @@ impl Load {
     }
 
     /// All nodes of the chunk but one return in a state from before the last baseline, and that one returns later.
+    /// Of two copies, it may be recorded as behind.
     pub(crate) async fn put_disks_back(&self) -> Verdict {
         let world = &self.world;
         let mut nodes: Vec<_> = self.chunk()?.replicas.iter().map(|place| world.node(place.node)).collect();
@@ -192,11 +193,23 @@ impl Load {
         if !world.setup().has_quorums || nodes.is_empty() {
             return Ok(());
         }
-        let old: Vec<_> = nodes.iter().map(Image::of).collect();
-        if world.one_in(2) {
+        let volume = world.setup().volumes[0];
+        let goes_on_alone = (volume.copies, volume.min_copies, nodes.len()) == (2, 2, 1) && world.one_in(2);
+        if goes_on_alone {
             self.reattach(&newest).await?;
+            self.settle().await?;
         }
-        self.settle().await?;
+        let old: Vec<_> = nodes.iter().map(Image::of).collect();
+        if goes_on_alone {
+            world.kill(&newest, false);
+            self.write_some().await;
+            world.rt().sleep(4 * RECORD_INTERVAL).await;
+        } else {
+            if world.one_in(2) {
+                self.reattach(&newest).await?;
+            }
+            self.settle().await?;
+        }
         world.meta().apply(&Detach { name: self.guest.name().into() }).map_err(|problem| problem.detail)?;
         world.nodes().iter().for_each(|node| world.kill(node, false));
         let right: Vec<_> = nodes.iter().map(Image::of).collect();

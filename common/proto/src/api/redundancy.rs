@@ -49,7 +49,7 @@ pub struct Baseline {
     pub writes: Vec<HeldWrite>,
 }
 
-/// A write that all copies of a chunk have.
+/// A write that all copies of a chunk have, except those that are recorded as behind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HeldWrite {
     /// Position of the chunk in the volume.

@@ -12,11 +12,10 @@ use crate::machine::{
 };
 use crate::volumes::create::{validate_copies, validate_size};
 use crate::volumes::restore::{RestoreReports, validate_source};
-use levee_proto::api::{ChangeKind, CreateClones, CreateVolume, CreatedClones, EventKind, Family, Problem, ThingKind};
+use levee_proto::api::{
+    ChangeKind, CreateClones, CreateVolume, CreatedClones, EventKind, Family, Problem, ThingKind, default_min_copies,
+};
 use serde::{Deserialize, Serialize};
-
-const RESTORED_COPIES: u8 = 3;
-const RESTORED_MIN_COPIES: u8 = 2;
 
 /// At most [`MAX_FAMILY_PER_COMMAND`] at a time; all of them, or none.
 impl Change for CreateClones {
@@ -167,7 +166,8 @@ impl State {
     fn pattern(&self, request: &CreateClones, reports: &RestoreReports) -> Result<(Volume, Option<Parent>), Problem> {
         let from = &request.from;
         if let Some(source) = &request.restore {
-            let creation = creation_of(self, request, source.size, (RESTORED_COPIES, RESTORED_MIN_COPIES))?;
+            let copies = self.default_copies();
+            let creation = creation_of(self, request, source.size, (copies, default_min_copies(copies)))?;
             let pattern = self.new_volume(&creation, None)?;
             let parent = self.find_backup(source, &pattern, reports);
             return Ok((pattern, parent));

@@ -10,7 +10,7 @@
 
 use crate::machine::{Change, Doubt, FINDINGS, RecordedBaseline, State, invalid};
 use levee_probe::mutant;
-use levee_proto::api::{ChunkRange, Findings, Flaws, MAX_FINDINGS, Problem};
+use levee_proto::api::{ChunkRange, Findings, Flaws, MAX_FINDINGS, Problem, is_pair};
 use levee_proto::{NodeId, VolumeId};
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +18,10 @@ use serde::{Deserialize, Serialize};
 const SCRUB_RECORD_MS: u64 = 60_000;
 /// The same for the baseline of one epoch. Each volume in use has a new one all the time.
 const BASELINE_RECORD_MS: u64 = 600_000;
+/// The same with two copies, of which a single one can be opened.
+const PAIR_BASELINE_RECORD_MS: u64 = 2_000;
+/// That grows with the cluster's volumes, which bounds these records to 50 a second.
+const PAIR_BASELINE_MS_PER_VOLUME: u64 = 20;
 
 /// Findings, each with the node that has sent them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -105,8 +109,12 @@ impl State {
 
     fn has_new_baseline(&self, findings: &Findings, now_ms: u64) -> bool {
         let Some(new) = findings.baseline.as_deref().filter(|_| self.records_quorums()) else { return false };
-        self.volume(findings.volume).and_then(|volume| volume.baseline.as_deref()).is_none_or(|old| {
-            let is_due = old.baseline.epoch != new.epoch || now_ms.abs_diff(old.recorded_ms) >= BASELINE_RECORD_MS;
+        let Some(volume) = self.volume(findings.volume) else { return false };
+        let shared_ms = self.tables.volumes.len() as u64 * PAIR_BASELINE_MS_PER_VOLUME;
+        let shortest_ms = if is_pair(volume.copies) { PAIR_BASELINE_RECORD_MS } else { BASELINE_RECORD_MS };
+        let interval_ms = shared_ms.clamp(shortest_ms, BASELINE_RECORD_MS);
+        volume.baseline.as_deref().is_none_or(|old| {
+            let is_due = old.baseline.epoch != new.epoch || now_ms.abs_diff(old.recorded_ms) >= interval_ms;
             is_due && old.baseline != *new
         })
     }

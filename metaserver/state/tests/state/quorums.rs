@@ -146,6 +146,20 @@ fn after_a_recovery_a_takeover_needs_both_copies() {
 }
 
 #[test]
+fn the_baseline_of_two_copies_is_recorded_every_two_seconds() {
+    let (mut state, _) = with_chunk(2, 2);
+    let findings = |counter| {
+        let baseline =
+            Baseline { epoch: EPOCH, last_replica: ReplicaId(2), writes: vec![HeldWrite { index: 0, counter }] };
+        Findings { volume: V, epoch: EPOCH, baseline: Some(Box::new(baseline)), ..Findings::default() }
+    };
+    state.apply(&RecordFindings { findings: vec![(NodeId(1), findings(1))], is_final: false }).unwrap();
+    let is_news =
+        |counter, after_ms| state.are_findings_news(NodeId(1), &findings(counter), state.clock_ms() + after_ms);
+    assert_eq!([is_news(2, 1999), is_news(1, 2000), is_news(2, 2000)], [false, false, true]);
+}
+
+#[test]
 fn a_baseline_outlives_the_doubt_and_is_recorded_only_now_and_then() {
     let (mut state, _) = with_chunk(3, 3);
     let findings = |counter| {

@@ -319,12 +319,17 @@ impl Client {
     }
 
     /// Registers node `n<i>` with one disk, as incarnation `incarnation`. It retries while the group has no leader.
-    pub async fn register(&self, i: u32, incarnation: u128) -> Registered {
+    pub async fn register_at_once(&self, i: u32, incarnation: u128) -> Registered {
         let attempt = async || match self.post("/v1/nodes", &node(i, incarnation)).await {
             Err(problem) if problem.kind == ProblemKind::Unavailable => None,
             outcome => Some(outcome.expect("registered")),
         };
-        let registered: Registered = patiently("registering a node", attempt).await;
+        patiently("registering a node", attempt).await
+    }
+
+    /// The same, and waits for all features, some of which need the newest level.
+    pub async fn register(&self, i: u32, incarnation: u128) -> Registered {
+        let registered = self.register_at_once(i, incarnation).await;
         // Enabling a feature changes intents and volumes, which must not happen in the middle of a test.
         patiently("enabling the features", async || {
             let intent: Intent = self.get(&format!("/v1/nodes/{}/intent", registered.node)).await.ok()?;

@@ -72,6 +72,7 @@ pub const MUTANTS: &[&str] = &[
     "a root is converted without a backup",
     "a segment is opened while it is discarded",
     "a snapshot is written to",
+    "a sole copy gets no baseline",
     "a start forgets the space that was allocated ahead",
     "a stuck copy leaves before its successor is filled",
     "a surplus copy accepts a loss",

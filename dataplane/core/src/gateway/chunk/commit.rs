@@ -44,9 +44,12 @@ impl Chunk {
         Seq::new(epoch, state.open.iter().next().map_or(state.next, |op| op.seq.counter()) - 1)
     }
 
-    /// A seq of this epoch below which the largest seq of no member can fall. An open write may turn out void.
+    /// A seq of this epoch below which the largest seq of no member can fall, except those that are recorded as
+    /// behind. An open write may turn out void.
     pub fn held_by_all(&self, epoch: Epoch) -> Option<Seq> {
-        let acked = self.state.borrow().present().map(|(_, m)| m.acked).min()?;
+        let state = self.state.borrow();
+        let acked =
+            state.present().filter(|(_, m)| !state.is_recorded_behind(m.place.disk)).map(|(_, m)| m.acked).min()?;
         Some(acked.min(self.held_up_to(epoch))).filter(|seq| seq.counter() > 0)
     }
 

@@ -28,6 +28,7 @@ impl Chunk {
             marks.set(Mark::UnreadablePack, self.pack.iter().any(|pack| pack.sound_fragments() < pack.code.data));
         }
         let is_behind = marks.set(Mark::Behind, is_served && !self.is_healthy());
+        marks.set(Mark::BehindUnrecorded, is_behind && !self.has_good_sole_member());
         let is_short = marks.set(Mark::Short, is_served && self.is_short(context.copies));
         if marks.set(Mark::Degraded, is_behind || is_short) {
             marks.set(Mark::Unwritable, !self.is_quorum(self.live_slots()));

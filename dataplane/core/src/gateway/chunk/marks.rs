@@ -22,6 +22,8 @@ pub enum Mark {
     Degraded,
     /// Served, with a member that is away or behind.
     Behind,
+    /// The same, and its write quorum does not say so.
+    BehindUnrecorded,
     /// Served, with fewer current members or sound fragments than it should have.
     Short,
     /// Short, with so many current members.

@@ -7,10 +7,15 @@ use super::replica_set::Plan;
 use super::slots::{Slot, Slots};
 use super::state::State;
 use super::{Chunk, Stage};
+use levee_proto::DiskId;
 use levee_proto::api::WriteQuorum;
 use std::rc::Rc;
 
 impl State {
+    pub(super) fn is_recorded_behind(&self, disk: DiskId) -> bool {
+        matches!(self.quorum, WriteQuorum::Only(sole) if sole != disk)
+    }
+
     /// Another quorum that it should have, and the members that are up to date and meet that.
     fn wanted_quorum(&self, durability: Durability, leaving: &Leaving) -> Option<(WriteQuorum, Slots)> {
         if !matches!(self.stage, Stage::Adopting | Stage::Served) {
@@ -48,6 +53,17 @@ impl Chunk {
         !state.is_quorum(others)
             || (crate::mutant!("takeover with one answer too few") && is_lax())
             || (crate::mutant!("a copy that is recorded as behind decides") && trusts_any())
+    }
+
+    /// Whether the chunk goes on without its member on this disk.
+    pub fn is_recorded_behind(&self, disk: DiskId) -> bool {
+        self.state.borrow().is_recorded_behind(disk)
+    }
+
+    /// Whether it goes on with one member, which is up to date.
+    pub(super) fn has_good_sole_member(&self) -> bool {
+        let state = self.state.borrow();
+        state.present().any(|(_, member)| state.quorum == WriteQuorum::Only(member.place.disk) && member.is_good())
     }
 
     pub(super) fn is_quorum_due(&self, durability: Durability, leaving: &Leaving) -> bool {

@@ -2,7 +2,8 @@
 //!
 //! Such a replica does not know it, and would testify that what it lacks was never written. The gateway that received
 //! its acknowledgements notices (`chunk/late.rs`). Later ones have the volume's *baseline*: what all members held when
-//! the meta servers last recorded them as complete. A replica that holds less is treated as damaged.
+//! the meta servers last recorded them as complete. A replica that holds less is treated as damaged. A member that its
+//! chunk's write quorum records as behind is left out, so a volume that goes on with one copy still gets new baselines.
 
 use super::replica_list::ReplicaList;
 use super::{PeerError, Peers, Session, Waits};
@@ -25,7 +26,8 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
     /// What all members hold now. None unless all are complete, and the meta servers have no member that we lack.
     pub fn baseline(&self) -> Option<Baseline> {
         let (volume, epoch) = (&self.volume, self.volume.epoch());
-        let is_complete = [Mark::Unserved, Mark::Behind].into_iter().all(|mark| volume.count(mark) == 0);
+        let behind = if crate::mutant!("a sole copy gets no baseline") { Mark::Behind } else { Mark::BehindUnrecorded };
+        let is_complete = [Mark::Unserved, behind].into_iter().all(|mark| volume.count(mark) == 0);
         if !is_complete || self.pending_requests.get() > 0 || volume.durability().is_none() {
             return None;
         }
@@ -60,11 +62,13 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
     /// concerns all replicas that have adopted nothing since: the baseline does not name their writes.
     pub(super) fn distrust_outdated(&self, session: &Session, chunks: &[Rc<Chunk>], held: &mut ReplicaList) {
         let Some(baseline) = self.recorded_baseline() else { return };
-        // Fragments adopt nothing.
+        // Fragments adopt nothing, and the baseline does not cover members that are recorded as behind.
         let fragments = chunks.iter().filter_map(|chunk| chunk.pack.as_ref()?.fragment_on(session.disk));
-        let fragments: BTreeSet<_> = fragments.map(|fragment| fragment.replica).collect();
+        let behind = chunks.iter().filter(|chunk| chunk.is_recorded_behind(session.disk));
+        let behind = behind.filter_map(|chunk| Some(chunk.place(chunk.member_on(session.disk)?).replica));
+        let exempt: BTreeSet<_> = fragments.map(|fragment| fragment.replica).chain(behind).collect();
         let lacks = |write: &HeldWrite| {
-            let chunk = self.volume.chunks.get(write.index)?;
+            let chunk = self.volume.chunks.get(write.index).filter(|it| !it.is_recorded_behind(session.disk))?;
             let replica = chunk.place(chunk.member_on(session.disk)?).replica;
             let has_it = |it: &ReplicaSummary| {
                 (it.adopted, it.max_seq.epoch(), it.max_seq.counter())
@@ -81,7 +85,7 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
             true => it.adopted <= baseline.epoch,
             false => it.adopted < baseline.epoch && it.replica <= baseline.last_replica,
         };
-        let count = held.mark_damaged(|it| is_older(it) && !fragments.contains(&it.replica));
+        let count = held.mark_damaged(|it| is_older(it) && !exempt.contains(&it.replica));
         if count > 0 {
             crate::reached!("copies older than the baseline");
             let (volume, node, disk) = (self.volume.name(), session.node, session.disk);
