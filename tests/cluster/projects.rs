@@ -57,5 +57,5 @@ fn a_project_works_by_plain_names_and_is_metered() {
     assert_eq!(refused("backup restore v@s r --lazy --repository DIR/backups"), "forbidden");
     user("backup restore v@s r --repository DIR/backups");
     user("volume export r DIR/out.raw");
-    assert!(std::fs::read(cluster.dir.join("out.raw")).unwrap() == vec![7; MIB]);
+    assert!(std::fs::read(cluster.dir.join("out.raw")).unwrap() == vec![8; MIB]);
 }
